@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.api.forwarding import _sign_origin
 from aeorsync.api.web.cors import Cors
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Guest
 from tests.api.conftest import Start, client_of
@@ -139,7 +139,7 @@ async def test_requests_that_need_peers_or_invitations_go_to_the_leader(both: Pa
         await both.client.get(path)
         assert (sum(requests.values()) > before) is (path in forwarded), path
     made = await both.client.post("/invitations", json={"path": "/notes"})
-    code = Code.parse(made.json()["code"])
+    code = InvitationCode.parse(made.json()["code"])
     got = await redeem_invitation(both.other.url, code, Guest("laptop"))
     told = await both.client.get(f"{both.caretaker.url}/invitations/{code.number}")
     assert (got.label, told.json()["state"]) == ("laptop", "used")

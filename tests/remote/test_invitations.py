@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
 from aeorsync.wire.invitations import Guest
@@ -43,7 +43,7 @@ def test_a_lost_response_does_not_use_up_the_code(
         return told
 
     async def conversation(node: Served, text: str) -> None:
-        got = await invitations.redeem_invitation(node.url, Code.parse(text), LAPTOP)
+        got = await invitations.redeem_invitation(node.url, InvitationCode.parse(text), LAPTOP)
         assert (got.path, got.label, len(lost)) == ("/notes", "laptop", 2)
         assert labels(node.here) == ["laptop"]
 
@@ -55,7 +55,7 @@ def test_a_lost_response_does_not_use_up_the_code(
 def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
     async def refusal(node: Served, text: str) -> str:
         with pytest.raises(UnauthorizedError) as caught:
-            await invitations.redeem_invitation(node.url, Code.parse(text), LAPTOP)
+            await invitations.redeem_invitation(node.url, InvitationCode.parse(text), LAPTOP)
         return caught.value.message
 
     async def conversation(node: Served, text: str) -> None:

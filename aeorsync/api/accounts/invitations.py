@@ -29,7 +29,7 @@ from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.authorities import get_cluster_ca
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (
     ConflictError,
@@ -228,7 +228,7 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     The code itself is sent in this request. An eavesdropper learns it, but it is already used by
     then.
     """
-    node, code = call.node, Code.parse(text)
+    node, code = call.node, InvitationCode.parse(text)
     try:
         found = node.invitations.get(code.number)
         found.verify_code(code, node.wall.monotonic())

@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
-from aeorsync.core.auth.codes import Code, draw_words
+from aeorsync.core.auth.codes import InvitationCode, draw_words
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import bridge, randomness
@@ -59,7 +59,7 @@ Admit = Callable[[], Coroutine[Any, Any, Admission]]
 class Invitation:
     """An invitation code and its state. Used on a single event loop."""
 
-    def __init__(self, code: Code, terms: InvitationTerms, expires_at: float) -> None:
+    def __init__(self, code: InvitationCode, terms: InvitationTerms, expires_at: float) -> None:
         self.code = code
         self.terms = terms
         self.expires_at = expires_at  # when the code expires, in monotonic seconds
@@ -117,7 +117,7 @@ class Invitation:
             raise _code_rejected_error(self._failed_exchanges[exchange])
         return secret, plain
 
-    def verify_code(self, code: Code, now: float) -> None:
+    def verify_code(self, code: InvitationCode, now: float) -> None:
         """Reject a code whose words differ, and count the wrong attempt."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
             raise _code_rejected_error(self.count_wrong_attempt(now))
@@ -175,7 +175,7 @@ class Invitations:
             del self._by_number[own[0]]
         number = next(number for number in count(1) if number not in self._by_number)
         invitation = Invitation(
-            Code(number, draw_words(randomness.below)), terms, now + LIFETIME_S
+            InvitationCode(number, draw_words(randomness.below)), terms, now + LIFETIME_S
         )
         self._by_number[number] = invitation
         return invitation

@@ -21,7 +21,7 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
 from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_tls_downgrade
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import (
     AeorError,
@@ -109,18 +109,18 @@ class RedeemedCode(msgspec.Struct, frozen=True):
     welcome: Welcome
 
 
-def parse_code(text: str) -> Code:
+def parse_code(text: str) -> InvitationCode:
     """Parse an invitation code that the user typed. Nothing is sent.
 
     The error says which word was probably meant.
     """
     try:
-        return Code.parse(text)
+        return InvitationCode.parse(text)
     except BadRequestError as error:
         raise CommandError(error.message, Exit.USAGE) from error
 
 
-def redeem_code(address: str, code: Code) -> RedeemedCode:
+def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
     """Exchange an invitation code for a login, and determine which CA to trust.
 
     ``address`` is a URL or a host. For a host, HTTPS is tried first.
@@ -133,7 +133,7 @@ def redeem_code(address: str, code: Code) -> RedeemedCode:
     return asyncio.run(_redeem_at_first_url(urls, code))
 
 
-async def _redeem_at_first_url(urls: list[str], code: Code) -> RedeemedCode:
+async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> RedeemedCode:
     guest = Guest(socket.gethostname().partition(".")[0])
     for url in urls:
         try:

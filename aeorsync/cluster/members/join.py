@@ -18,7 +18,7 @@ import msgspec
 from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import api_keys
-from aeorsync.core.auth.codes import Code, looks_like_code
+from aeorsync.core.auth.codes import InvitationCode, looks_like_code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import SYSTEM, to_key
@@ -144,7 +144,7 @@ async def redeem_code(
     with as_startup_errors():
         try:
             welcome = await redeem_invitation(
-                address, Code.parse(secret), Guest(name, is_node=True)
+                address, InvitationCode.parse(secret), Guest(name, is_node=True)
             )
         except (BadRequestError, UnauthorizedError) as error:
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error

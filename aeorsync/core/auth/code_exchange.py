@@ -12,7 +12,7 @@ from blake3 import blake3
 from nacl.exceptions import CryptoError
 from nacl.secret import SecretBox
 
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import BadRequestError
 
 MESSAGE_SIZE: Final = 33  # bytes
@@ -49,7 +49,7 @@ class SharedSecret:
 class KeyExchange:
     """One side of an exchange; it is used once."""
 
-    def __init__(self, code: Code, *, is_host: bool, random: Randomness) -> None:
+    def __init__(self, code: InvitationCode, *, is_host: bool, random: Randomness) -> None:
         """Start an exchange.
 
         ``is_host`` is true if this side created the code. ``random`` returns the given number of

@@ -22,14 +22,14 @@ from aeorsync.errors import BadRequestError
 _FORM: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*")
 
 
-class Code(msgspec.Struct, frozen=True):
+class InvitationCode(msgspec.Struct, frozen=True):
     """A single-use code. Its ``repr`` omits the secret words."""
 
     number: int  # identifies the code on its node
     words: str  # the secret, joined by a hyphen
 
     @classmethod
-    def parse(cls, text: str) -> "Code":
+    def parse(cls, text: str) -> "InvitationCode":
         """Parse a code in any letter case, separated by hyphens or spaces."""
         found = _FORM.fullmatch(text)
         if found is None:

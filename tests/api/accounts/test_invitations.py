@@ -19,7 +19,7 @@ from aeorsync.api.state.invitations import (
 )
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import bridge
 from tests.api.conftest import Browser, Start
@@ -44,7 +44,7 @@ class Guest:
     """A machine with a code, in the middle of an exchange."""
 
     def __init__(self, call: Browser, text: str) -> None:
-        code = Code.parse(text)
+        code = InvitationCode.parse(text)
         self.call, self.place = call, f"/invitations/{code.number}"
         ours = KeyExchange(code, is_host=False, random=os.urandom)
         greeting = {"message": base64.b64encode(ours.message).decode()}

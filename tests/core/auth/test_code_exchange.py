@@ -5,13 +5,13 @@ import os
 import pytest
 
 from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, KeyExchange, SharedSecret
-from aeorsync.core.auth.codes import Code
+from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import BadRequestError
 
-CODE = Code(7, "river-lamp")
+CODE = InvitationCode(7, "river-lamp")
 
 
-def exchanged(ours: Code, theirs: Code) -> tuple[SharedSecret, SharedSecret]:
+def exchanged(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecret, SharedSecret]:
     host = KeyExchange(ours, is_host=True, random=os.urandom)
     guest = KeyExchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message
@@ -26,8 +26,8 @@ def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -
     assert host.open(b"") is None
 
 
-@pytest.mark.parametrize("other", [Code(7, "river-lake"), Code(8, "river-lamp")])
-def test_decryption_fails_with_a_different_code(other: Code) -> None:
+@pytest.mark.parametrize("other", [InvitationCode(7, "river-lake"), InvitationCode(8, "river-lamp")])
+def test_decryption_fails_with_a_different_code(other: InvitationCode) -> None:
     host, guest = exchanged(CODE, other)
     assert host.open(guest.seal(b"x")) is None
     assert guest.open(host.seal(b"x")) is None

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.auth.code_words import WORDS
-from aeorsync.core.auth.codes import Code, draw_words, looks_like_code
+from aeorsync.core.auth.codes import InvitationCode, draw_words, looks_like_code
 from aeorsync.errors import BadRequestError
 
 
@@ -14,24 +14,24 @@ def test_code_words_have_unique_four_letter_prefixes() -> None:
 
 @pytest.mark.parametrize("typed", ["7-river-lamp", " 7 River  LAMP\n", "007-river lamp"])
 def test_a_code_is_read_as_people_type_it(typed: str) -> None:
-    assert Code.parse(typed) == Code(7, "river-lamp")
-    assert str(Code.parse(typed)) == "7-river-lamp"
+    assert InvitationCode.parse(typed) == InvitationCode(7, "river-lamp")
+    assert str(InvitationCode.parse(typed)) == "7-river-lamp"
     assert looks_like_code(typed)
-    assert "river" not in repr(Code.parse(typed))
+    assert "river" not in repr(InvitationCode.parse(typed))
 
 
 def test_a_misspelt_word_is_named_with_the_one_that_was_meant() -> None:
     with pytest.raises(
         BadRequestError, match=r"^rivr is not a valid code word. Did you mean river\?$"
     ):
-        Code.parse("7-rivr-lamp")
+        InvitationCode.parse("7-rivr-lamp")
 
 
 @pytest.mark.parametrize("typed", ["", "7", "7-river", "river-lamp", "7-river-lamp-x", "aeor_k_1"])
 def test_invalid_code_is_rejected(typed: str) -> None:
     assert not looks_like_code(typed)
     with pytest.raises(BadRequestError, match="a number and two words"):
-        Code.parse(typed)
+        InvitationCode.parse(typed)
 
 
 def test_words_are_drawn_from_the_whole_list() -> None:

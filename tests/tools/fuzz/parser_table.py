@@ -1049,7 +1049,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "short code",
-        spelled(codes.Code.parse),
+        spelled(codes.InvitationCode.parse),
         lines("7-river-lamp", " 12 Zoo able"),
         ("core.auth.codes:Code.parse",),
         lambda code: raw(str(code)),
