@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
-from aeorsync.core.auth.codes import InvitationCode, draw_words
+from aeorsync.core.auth.codes import InvitationCode, random_code_words
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import bridge, randomness
@@ -175,7 +175,7 @@ class Invitations:
             del self._by_number[own[0]]
         number = next(number for number in count(1) if number not in self._by_number)
         invitation = Invitation(
-            InvitationCode(number, draw_words(randomness.below)), terms, now + LIFETIME_S
+            InvitationCode(number, random_code_words(randomness.below)), terms, now + LIFETIME_S
         )
         self._by_number[number] = invitation
         return invitation

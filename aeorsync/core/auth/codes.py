@@ -54,6 +54,6 @@ def looks_like_code(text: str) -> bool:
     return _FORM.fullmatch(text) is not None
 
 
-def draw_words(below: Callable[[int], int]) -> str:
+def random_code_words(below: Callable[[int], int]) -> str:
     """Return the words of a new code. ``below`` returns a random number below its argument."""
     return "-".join(WORDS[below(len(WORDS))] for _ in range(2))

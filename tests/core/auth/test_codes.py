@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.auth.code_words import WORDS
-from aeorsync.core.auth.codes import InvitationCode, draw_words, looks_like_code
+from aeorsync.core.auth.codes import InvitationCode, random_code_words, looks_like_code
 from aeorsync.errors import BadRequestError
 
 
@@ -35,5 +35,5 @@ def test_invalid_code_is_rejected(typed: str) -> None:
 
 
 def test_words_are_drawn_from_the_whole_list() -> None:
-    assert draw_words(lambda limit: limit - 1) == "zoo-zoo"
-    assert draw_words(lambda _: 0) == "abandon-abandon"
+    assert random_code_words(lambda limit: limit - 1) == "zoo-zoo"
+    assert random_code_words(lambda _: 0) == "abandon-abandon"
