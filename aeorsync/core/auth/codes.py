@@ -19,7 +19,7 @@ from aeorsync.core.auth.code_words import WORDS
 from aeorsync.core.suggestions import closest_name
 from aeorsync.errors import BadRequestError
 
-_FORM: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*")
+_CODE_PATTERN: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*")
 
 
 class InvitationCode(msgspec.Struct, frozen=True):
@@ -31,7 +31,7 @@ class InvitationCode(msgspec.Struct, frozen=True):
     @classmethod
     def parse(cls, text: str) -> "InvitationCode":
         """Parse a code in any letter case, separated by hyphens or spaces."""
-        found = _FORM.fullmatch(text)
+        found = _CODE_PATTERN.fullmatch(text)
         if found is None:
             raise BadRequestError("a code is a number and two words, like 7-river-lamp")
         words = (found[2].lower(), found[3].lower())
@@ -51,7 +51,7 @@ class InvitationCode(msgspec.Struct, frozen=True):
 
 def looks_like_code(text: str) -> bool:
     """Whether the text is a code, possibly misspelled, rather than a key."""
-    return _FORM.fullmatch(text) is not None
+    return _CODE_PATTERN.fullmatch(text) is not None
 
 
 def random_code_words(below: Callable[[int], int]) -> str:
