@@ -33,7 +33,7 @@ _MINUTE_MS = 60_000
 _DAY_MINUTES = 1440
 
 
-def inherit(record: KeyRecord, parent_key: KeyRecord | None) -> KeyRecord:
+def inherit_parent_limits(record: KeyRecord, parent_key: KeyRecord | None) -> KeyRecord:
     """Return the record of a new key, restricted to the limits of its parent key.
 
     ``parent_key`` is None for root without a key. Raises `DeniedError` if the new key would

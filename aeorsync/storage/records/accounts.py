@@ -146,7 +146,7 @@ class Accounts:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
-            made = delegation.inherit(record, self._maker(keys, maker))
+            made = delegation.inherit_parent_limits(record, self._maker(keys, maker))
             if len(made.to_json()) > MAX_NEW:
                 text = "the rules, and those of the keys it comes from, are too long"
                 raise BadRequestError(text)

@@ -45,7 +45,7 @@ def test_delegated_keys_never_gain_access_when_their_user_changes(user: UUID, se
             wanted = key(
                 number, user_id=user, rules=rules(draw), expires_at=draw.randint(1, 20_000)
             )
-            child = delegation.inherit(wanted, maker)
+            child = delegation.inherit_parent_limits(wanted, maker)
             for granted in [()] if user == ROOT else [(rules(draw, 1),), ((),)]:
                 assert opened(child, granted) <= opened(maker, granted)
             assert not maker.is_limited or child.expires_at <= maker.expires_at
@@ -58,7 +58,7 @@ def test_limited_root_key_cannot_delegate_more_access_to_a_user(seed: int) -> No
     draw = Random(seed)
     for _ in range(20):
         maker = key(1, rules=rules(draw, 1))
-        child = delegation.inherit(key(2, user_id=ADA, rules=rules(draw)), maker)
+        child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=rules(draw)), maker)
         assert opened(child, (rules(draw),)) <= opened(maker)
 
 
@@ -90,10 +90,10 @@ def key(number: int, **changes: object) -> KeyRecord:
 
 def test_a_user_without_anything_cannot_grant_it_to_themselves() -> None:
     everything = (KeyRule("**", "crudlify"),)
-    child = delegation.inherit(key(2, user_id=ADA, rules=everything), key(1, user_id=ADA))
+    child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=everything), key(1, user_id=ADA))
     assert access_of(child).is_nobody
     assert opened(child, (everything,))
-    grandchild = delegation.inherit(key(3, user_id=ADA, rules=everything), child)
+    grandchild = delegation.inherit_parent_limits(key(3, user_id=ADA, rules=everything), child)
     assert access_of(grandchild).is_nobody
 
 
@@ -101,17 +101,17 @@ def test_delegation_chain_length_is_limited() -> None:
     maker = key(1, rules=(KeyRule("/0/**", "crudlify"),))
     for number in range(2, 2 + delegation.MAX_BOUNDS):
         own = (KeyRule(f"/{number}/**", "crudlify"),)
-        maker = delegation.inherit(key(number, rules=own), maker)
+        maker = delegation.inherit_parent_limits(key(number, rules=own), maker)
     assert len(maker.bounds) == delegation.MAX_BOUNDS
     with pytest.raises(DeniedError):
-        delegation.inherit(key(99), maker)
+        delegation.inherit_parent_limits(key(99), maker)
 
 
 def test_duplicate_rules_add_no_further_bound() -> None:
     own = (KeyRule("/a/**", "crudlify"),)
     maker = key(1, rules=own)
     for number in range(2, 100):
-        maker = delegation.inherit(key(number, rules=own), maker)
+        maker = delegation.inherit_parent_limits(key(number, rules=own), maker)
     assert maker.bounds == (own,)
 
 
