@@ -107,7 +107,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
         rules=record.rules,
         user_id=record.user_id,
         created_at=record.created_at,
-        warnings=delegation.warnings(record.rules) or UNSET,
+        warnings=delegation.rule_warnings(record.rules) or UNSET,
     )
 
 
@@ -197,7 +197,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
         label=record.label,
         expires_at=record.expires_at,
         rules=record.rules,
-        warnings=delegation.warnings(record.rules) or UNSET,
+        warnings=delegation.rule_warnings(record.rules) or UNSET,
     )
 
 

@@ -102,7 +102,7 @@ def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     return max(now_ms, EARLIEST_MS) + minutes * _MINUTE_MS
 
 
-def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
+def rule_warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
     """Return a warning for each rule that names a path but does not cover its contents."""
     globs = [rule.glob for rule in rules if rule.permitted != _METRICS]
     return tuple(

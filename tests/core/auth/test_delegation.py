@@ -136,7 +136,7 @@ def test_key_lifetime_is_clamped(days: int | None, lives: int) -> None:
 
 @pytest.mark.parametrize(("glob", "count"), [("/a", 1), (r"/a\[1\]", 1), ("/a*", 0), ("!/a", 0)])
 def test_rule_that_matches_only_a_single_path_gets_a_warning(glob: str, count: int) -> None:
-    assert len(delegation.warnings([KeyRule(glob, "-r--l---")])) == count
+    assert len(delegation.rule_warnings([KeyRule(glob, "-r--l---")])) == count
 
 
 def test_labels_are_one_line() -> None:
