@@ -411,7 +411,7 @@ def visible_keys(node: Node, caller: Caller) -> VisibleKeys:
     caller_key = next((one for one in known if one.key_id == caller.key_id), None)
     if caller_key is None or not caller_key.is_limited:
         return VisibleKeys([one for one in known if one.user_id == caller.user], is_limited=False)
-    ids = delegation.descendants(known, caller_key.key_id) | {caller_key.key_id}
+    ids = delegation.descendant_key_ids(known, caller_key.key_id) | {caller_key.key_id}
     return VisibleKeys([one for one in known if one.key_id in ids], is_limited=True)
 
 

@@ -68,7 +68,7 @@ def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None
             raise BadRequestError(text) from error
 
 
-def descendants(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
+def descendant_key_ids(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
     """Return the ids of all keys that were made with a key, directly or through other keys."""
     made: dict[UUID | None, list[UUID]] = {}
     for record in records:

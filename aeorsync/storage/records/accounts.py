@@ -188,7 +188,7 @@ class Accounts:
 
         def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
             known = keys.all() if with_made else []
-            made = [one for key_id in key_ids for one in delegation.descendants(known, key_id)]
+            made = [one for key_id in key_ids for one in delegation.descendant_key_ids(known, key_id)]
             return self._revoke(keys, [*key_ids, *sorted(made)])
 
         return self._keys.commit(operation, by)

@@ -122,7 +122,7 @@ def test_descendants_are_found_transitively_even_with_cycles(
     makers: dict[int, int], found: set[int]
 ) -> None:
     records = [key(number, made_by=UUID(int=by) if by else None) for number, by in makers.items()]
-    assert {one.int for one in delegation.descendants(records, UUID(int=1))} == found
+    assert {one.int for one in delegation.descendant_key_ids(records, UUID(int=1))} == found
 
 
 @pytest.mark.parametrize(
