@@ -28,7 +28,7 @@ MAX_DAYS = 3650
 DEFAULT_DAYS = 730
 MAX_BOUNDS = 16
 MAX_LABEL = 128  # characters
-_METRICS = "-------y"  # only checked on the root path
+_METRICS_FLAGS = "-------y"  # only checked on the root path
 _MINUTE_MS = 60_000
 _DAY_MINUTES = 1440
 
@@ -104,7 +104,7 @@ def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
 
 def rule_warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
     """Return a warning for each rule that names a path but does not cover its contents."""
-    globs = [rule.glob for rule in rules if rule.permitted != _METRICS]
+    globs = [rule.glob for rule in rules if rule.permitted != _METRICS_FLAGS]
     return tuple(
         (
             f"the rule {glob} matches only that path; to cover the contents of a folder, add "
