@@ -50,7 +50,7 @@ def sign(payload: bytes, private_key: bytes) -> str:
     return _JWS.encode(payload, private_key, ALGORITHM, sort_headers=False)
 
 
-def check(token: str, public_key: bytes) -> bytes:
+def verify_token(token: str, public_key: bytes) -> bytes:
     """Verify a token and return its payload. Raises `ValueError` on a bad signature."""
     try:
         payload: bytes = _JWS.decode(token, public_key, [ALGORITHM])

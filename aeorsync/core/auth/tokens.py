@@ -98,7 +98,7 @@ class SigningKey:
         """
         from aeorsync.core.auth import eddsa  # noqa: PLC0415
 
-        return _decode(eddsa.check(token, self._public))
+        return _decode(eddsa.verify_token(token, self._public))
 
 
 class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
