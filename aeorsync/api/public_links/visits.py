@@ -34,7 +34,7 @@ from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.public_links import SECRET, PublicLink
+from aeorsync.core.auth.public_links import SECRET_PATTERN, PublicLink
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, EndedError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import bridge
@@ -139,7 +139,7 @@ async def authenticate_visit(call: Call) -> Visit:
 
 
 def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUse] | None:
-    if not node.sharing.is_enabled or not SECRET.match(secret):
+    if not node.sharing.is_enabled or not SECRET_PATTERN.match(secret):
         return None
     links = node.accounts.public_links
     key = links.find(secret)

@@ -25,7 +25,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import TreePath
 
-SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
+SECRET_PATTERN: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
 DEFAULT_DAYS: Final = 30
 DEFAULT_UPLOAD_BYTES: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
