@@ -31,7 +31,7 @@ DEFAULT_UPLOAD_BYTES: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
 _MIN_ENTRY_LIMIT: Final = 10_000
 _SPACE_FOR_A_NAME: Final = 10**6
-GONE: Final = -1
+NO_ITEM: Final = -1
 """A creation time that no item has, so a link with this value shares nothing."""
 UNTITLED: Final = "Shared files"
 MAX_TITLE: Final = 128  # characters
@@ -50,7 +50,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Digest of the secret in its address, in hex.
     secret_hash: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
     path: str  # the shared path, or the folder that receives uploads
-    # Creation time of the item at the path, in ms since the Unix epoch, or `GONE`. The value is 0
+    # Creation time of the item at the path, in ms since the Unix epoch, or `NO_ITEM`. The value is 0
     # for a folder without its own entry, such as the root.
     thing_created: int
     title: str

@@ -19,7 +19,7 @@ import msgspec
 from aeorsync.core import paths, scratch_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.public_links import GONE, PublicLink, digest
+from aeorsync.core.auth.public_links import NO_ITEM, PublicLink, digest
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
@@ -118,7 +118,7 @@ class PublicLinks:
             elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(
                 draft, link, arrival
             ):
-                _update_link(keys, record, link, thing_created=GONE)
+                _update_link(keys, record, link, thing_created=NO_ITEM)
         return followed
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
@@ -130,8 +130,8 @@ class PublicLinks:
         keys = self._keys.edit(draft)
         for record, link in self._links(keys, lambda path: paths.is_inside(path, directory)):
             path = TreePath(link.path)
-            if path != directory and access.may(path, Op.DELETE) and link.thing_created != GONE:
-                _update_link(keys, record, link, thing_created=GONE)
+            if path != directory and access.may(path, Op.DELETE) and link.thing_created != NO_ITEM:
+                _update_link(keys, record, link, thing_created=NO_ITEM)
 
     def _links(
         self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
