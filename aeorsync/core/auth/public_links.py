@@ -30,7 +30,7 @@ DEFAULT_DAYS: Final = 30
 DEFAULT_UPLOAD_BYTES: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
 _MIN_ENTRY_LIMIT: Final = 10_000
-_SPACE_FOR_A_NAME: Final = 10**6
+_BYTES_PER_ENTRY: Final = 10**6
 NO_ITEM: Final = -1
 """A creation time that no item has, so a link with this value shares nothing."""
 UNTITLED: Final = "Shared files"
@@ -63,7 +63,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def max_entries(self) -> int:
         """Maximum number of uploaded files and folders. Even empty ones burden every node."""
-        return max(_MIN_ENTRY_LIMIT, self.space // _SPACE_FOR_A_NAME)
+        return max(_MIN_ENTRY_LIMIT, self.space // _BYTES_PER_ENTRY)
 
     @property
     def rules(self) -> tuple[tuple[str, str], ...]:
