@@ -133,7 +133,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     )
     password = request.password
     link = PublicLink(
-        secret_hash=public_links.digest(public_links.secret_of(record.key_id, node.seal_secret)),
+        secret_hash=public_links.digest(public_links.derive_link_secret(record.key_id, node.seal_secret)),
         path=path,
         thing_created=created,
         title=title,
@@ -203,7 +203,7 @@ def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) 
     """Return the response for a new link, given `link_base_url` and `Node.seal_secret`."""
     return PublicLinkMade(
         key_id=record.key_id,
-        url=f"{base}/s/{public_links.secret_of(record.key_id, seal)}",
+        url=f"{base}/s/{public_links.derive_link_secret(record.key_id, seal)}",
         path=link.path,
         title=link.title,
         hand_in=link.hand_in,
@@ -229,7 +229,7 @@ def link_item(
     """Return the listing item of a link for a caller with this access. Blocking."""
     use = node.accounts.public_links.use(record.key_id)
     use += node.limits.link_usage.buffered_uses(record.key_id)
-    secret = public_links.secret_of(record.key_id, node.seal_secret)
+    secret = public_links.derive_link_secret(record.key_id, node.seal_secret)
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:
         state = link_state(node, view, record, link, use)

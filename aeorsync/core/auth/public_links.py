@@ -74,7 +74,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(rules[-1:] if self.hand_in else rules)
 
 
-def secret_of(key_id: UUID, seal: bytes) -> str:
+def derive_link_secret(key_id: UUID, seal: bytes) -> str:
     """Derive the secret of a link. Only nodes of its cluster can compute it.
 
     The secret is therefore never stored, but can still be shown again to the link's creator.
