@@ -41,7 +41,7 @@ from aeorsync.core.auth.api_keys import Digest, read_record
 from aeorsync.errors import UnauthorizedError
 
 PREFIX = "aeor_r_"
-LIFE_MS = 30 * 86_400_000
+LIFETIME_MS = 30 * 86_400_000
 GRACE_MS = 60_000
 RENEWED_MS = 86_400_000
 """How often a login session in a browser is prolonged while it is used."""
@@ -166,7 +166,7 @@ def begin_session(token: RefreshToken, key_id: UUID, now_ms: int, until_ms: int)
         key_id=key_id,
         current=token.digest,
         rotated_at=now_ms,
-        expires_at=min(now_ms + LIFE_MS, until_ms),
+        expires_at=min(now_ms + LIFETIME_MS, until_ms),
     )
 
 

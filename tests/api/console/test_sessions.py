@@ -134,7 +134,7 @@ def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Br
     with patch.object(refresh_tokens, "MAX_CHAINS", 2):
         for _ in range(4):
             call.json("POST", "/auth/token", json={"api_key": key, "include_refresh": True})
-    for ms in (DAY_MS + 1, refresh_tokens.LIFE_MS - 1000, refresh_tokens.LIFE_MS - 1000):
+    for ms in (DAY_MS + 1, refresh_tokens.LIFETIME_MS - 1000, refresh_tokens.LIFETIME_MS - 1000):
         call.here.wait(ms)
         assert ask(call, "GET", "/files", **used).status_code == 200
         call.repository.commit(lambda _: None).result(30)

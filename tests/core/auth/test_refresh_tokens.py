@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.core.auth import refresh_tokens
-from aeorsync.core.auth.refresh_tokens import LIFE_MS, LoginSession, RefreshToken, TokenStatus
+from aeorsync.core.auth.refresh_tokens import LIFETIME_MS, LoginSession, RefreshToken, TokenStatus
 from aeorsync.errors import UnauthorizedError
 
 KEY = UUID("660e8400-e29b-41d4-a716-446655440000")
@@ -61,8 +61,8 @@ STATUSES = {
     "the one before, later": (chain_of(1, 2), 1, 60_001, REUSED),
     "the one before, once the next was used": (chain_of(1, 2, 3), 1, 0, REUSED),
     "any other of the chain": (chain_of(1), 9, 0, REUSED),
-    "unused for nearly 30 days": (chain_of(1), 1, LIFE_MS - 1, GOOD),
-    "unused for 30 days": (chain_of(1), 1, LIFE_MS, OVER),
+    "unused for nearly 30 days": (chain_of(1), 1, LIFETIME_MS - 1, GOOD),
+    "unused for 30 days": (chain_of(1), 1, LIFETIME_MS, OVER),
     "its key has ended": (refresh_tokens.begin_session(token(1), KEY, NOW, NOW + 5), 1, 5, OVER),
     **{f"token {n} of a revoked chain": (REVOKED, n, 0, OVER) for n in (1, 2, 3)},
 }
@@ -98,7 +98,7 @@ def test_rotation_with_a_new_secret_marks_the_earlier_successor_as_reused() -> N
     # Reusing the previous token does not extend its grace period.
     assert token_status(chain, token(1), NOW + 60_000) is GOOD
     assert token_status(chain, token(1), NOW + 60_001) is REUSED
-    assert token_status(chain, token(3), NOW + LIFE_MS) is GOOD
+    assert token_status(chain, token(3), NOW + LIFETIME_MS) is GOOD
 
 
 def test_concurrent_refresh_on_two_nodes_yields_the_same_valid_token() -> None:
