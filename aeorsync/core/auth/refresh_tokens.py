@@ -43,7 +43,7 @@ from aeorsync.errors import UnauthorizedError
 PREFIX = "aeor_r_"
 LIFETIME_MS = 30 * 86_400_000
 GRACE_MS = 60_000
-RENEWED_MS = 86_400_000
+RENEWAL_INTERVAL_MS = 86_400_000
 """How often a login session in a browser is prolonged while it is used."""
 MAX_CHAINS = 20
 """Maximum login sessions per key, counted separately for browsers. A new session evicts the least
@@ -172,7 +172,7 @@ def begin_session(token: RefreshToken, key_id: UUID, now_ms: int, until_ms: int)
 
 def is_due(chain: LoginSession, now_ms: int) -> bool:
     """Whether to prolong a login session that a browser uses; it keeps its first token."""
-    return not chain.is_revoked and now_ms - chain.rotated_at > RENEWED_MS
+    return not chain.is_revoked and now_ms - chain.rotated_at > RENEWAL_INTERVAL_MS
 
 
 def rotate(
