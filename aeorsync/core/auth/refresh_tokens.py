@@ -45,7 +45,7 @@ LIFETIME_MS = 30 * 86_400_000
 GRACE_MS = 60_000
 RENEWAL_INTERVAL_MS = 86_400_000
 """How often a login session in a browser is prolonged while it is used."""
-MAX_CHAINS = 20
+MAX_SESSIONS = 20
 """Maximum login sessions per key, counted separately for browsers. A new session evicts the least
 recently refreshed one."""
 SECRET_SIZE = 24  # bytes of the session's name and the first secret together

@@ -525,7 +525,7 @@ def _evict_oldest_sessions(
         elif chain is None or bool(chain.in_browser) is in_browser:
             live.append((0 if chain is None else chain.rotated_at, name))
     for group in (live, revoked):
-        for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_CHAINS)]:
+        for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_SESSIONS)]:
             chains.remove(name)
 
 

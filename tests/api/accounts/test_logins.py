@@ -206,7 +206,7 @@ def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
 def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(refresh_tokens, "MAX_CHAINS", 3)
+    monkeypatch.setattr(refresh_tokens, "MAX_SESSIONS", 3)
     text, record = call.here.make_key()
     oldest, _, third = (chain(call, text) for _ in range(3))
     call.here.wait(3000)

@@ -131,7 +131,7 @@ def test_session_cookies_and_tokens_are_not_interchangeable(
 def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Browser) -> None:
     key, _ = call.here.make_key()
     used, idle = cookie(sign_in(call, key)), cookie(sign_in(call))
-    with patch.object(refresh_tokens, "MAX_CHAINS", 2):
+    with patch.object(refresh_tokens, "MAX_SESSIONS", 2):
         for _ in range(4):
             call.json("POST", "/auth/token", json={"api_key": key, "include_refresh": True})
     for ms in (DAY_MS + 1, refresh_tokens.LIFETIME_MS - 1000, refresh_tokens.LIFETIME_MS - 1000):
