@@ -82,7 +82,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     if record is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()
-    successor = refresh_tokens.successor(token, node.seal_secret)
+    successor = refresh_tokens.next_token(token, node.seal_secret)
     rotating = node.accounts.chains.rotate(token, successor, record.expires_at)
     next_token = await bridge.await_result(rotating)
     if next_token is None:

@@ -23,7 +23,7 @@ A browser stores the first token of its session in a cookie. That token is never
 the session is extended while the browser uses it (`is_due`).
 
 The previous token is valid only until the current token is first used. The next token is derived
-from the current token and a cluster secret (`successor`), so two nodes that receive concurrent
+from the current token and a cluster secret (`next_token`), so two nodes that receive concurrent
 requests return the same token without communicating.
 """
 
@@ -95,7 +95,7 @@ def make_session_token(token: RefreshToken, secret: bytes) -> RefreshToken:
     return RefreshToken.parse(f"{PREFIX}{token.half}{token.chain}{secret.hex()}")
 
 
-def successor(token: RefreshToken, secret: bytes) -> RefreshToken:
+def next_token(token: RefreshToken, secret: bytes) -> RefreshToken:
     """Return the token that replaces ``token``; all nodes of the cluster know ``secret``."""
     text = secret + token.text.encode()
     return make_session_token(token, blake3(text, derive_key_context=_NEXT_CONTEXT).digest(16))

@@ -452,7 +452,7 @@ class LoginSessions:
     ) -> "Future[RefreshToken | None]":
         """Exchange a refresh token for the next one, or revoke the session if it was reused.
 
-        For ``following``, see `core.auth.refresh_tokens.successor`. ``until_ms`` is the expiry
+        For ``following``, see `core.auth.refresh_tokens.next_token`. ``until_ms`` is the expiry
         time of the key. The future returns the next token, or None if the token is invalid.
         """
 

@@ -81,12 +81,12 @@ def test_repeated_rotation_with_the_same_successor_changes_nothing() -> None:
 
 
 def test_successor_token_depends_on_the_cluster_secret() -> None:
-    following = refresh_tokens.successor(token(1), b"s" * 32)
-    assert following == refresh_tokens.successor(token(1), b"s" * 32)
+    following = refresh_tokens.next_token(token(1), b"s" * 32)
+    assert following == refresh_tokens.next_token(token(1), b"s" * 32)
     assert following.name == token(1).name
     others = {
-        refresh_tokens.successor(token(1), b"t" * 32),
-        refresh_tokens.successor(token(2), b"s" * 32),
+        refresh_tokens.next_token(token(1), b"t" * 32),
+        refresh_tokens.next_token(token(2), b"s" * 32),
     }
     assert len({following, token(1), *others}) == 4
 

@@ -50,7 +50,7 @@ class Peer(Accounts):
         return self.chains.begin(key_id or self.find(self.new_key()).key_id, 10**15).result(30)
 
     def rotate(self, token: RefreshToken) -> RefreshToken | None:
-        following = refresh_tokens.successor(token, b"secret of the cluster")
+        following = refresh_tokens.next_token(token, b"secret of the cluster")
         return self.chains.rotate(token, following, 10**15).result(30)
 
 

@@ -349,7 +349,7 @@ def _people(store: Store) -> None:
         tokens.append(Accounts(repository).chains.begin(key.key_id, until).result(30))
 
     def rotate(repository: Repository) -> None:
-        following = refresh_tokens.successor(tokens[-1], b"secret of the cluster")
+        following = refresh_tokens.next_token(tokens[-1], b"secret of the cluster")
         Accounts(repository).chains.rotate(tokens[-1], following, until).result(30)
 
     store.do(lambda repository: Accounts(repository).save(key).result(30))
