@@ -115,7 +115,7 @@ def _token_response(
         issued=now_ms // 1000,
         expires=now_ms // 1000 + lifetime,
         key_id=record.key_id,
-        chain=None if next_token is None else refresh_tokens.mark(next_token.name),
+        chain=None if next_token is None else refresh_tokens.session_mark(next_token.name),
     )
     text = UNSET if next_token is None else next_token.text
     return json_response(TokenReply(token, lifetime, text), headers=NO_STORE)

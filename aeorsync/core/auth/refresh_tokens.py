@@ -130,7 +130,7 @@ class LoginSession(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self)
 
 
-def mark(name: str) -> str:
+def session_mark(name: str) -> str:
     """Return the mark of a login session in bearer tokens, from the name of its record.
 
     The mark is a hash of 16 hex digits. It does not reveal the name, so a reader of a bearer token

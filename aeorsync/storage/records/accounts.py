@@ -504,7 +504,7 @@ class LoginSessions:
         False for an unknown session, since its record may not have arrived on this node yet.
         """
         found = self.records.all(key_id.hex[:16])
-        return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
+        return any(chain.is_revoked for name, chain in found if refresh_tokens.session_mark(name) == mark)
 
 
 def _evict_oldest_sessions(
