@@ -49,7 +49,7 @@ from aeorsync.core.auth.refresh_tokens import (
     LoginSession,
     RefreshToken,
     TokenStatus,
-    is_due,
+    is_renewal_due,
     token_status,
 )
 from aeorsync.core.auth.tokens import ROOT, SYNC, Claims
@@ -196,7 +196,7 @@ class Authenticator:
         record, caller = await self._require_valid_key(
             key_id, lambda: self.node.accounts.by_id(key_id)
         )
-        if is_due(session, now):
+        if is_renewal_due(session, now):
             chains.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
 

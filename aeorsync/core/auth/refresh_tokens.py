@@ -20,7 +20,7 @@ Either its holder or the holder of the current token stole it, so the session is
     any other                reused: the session is revoked permanently
 
 A browser stores the first token of its session in a cookie. That token is never rotated. Instead,
-the session is extended while the browser uses it (`is_due`).
+the session is extended while the browser uses it (`is_renewal_due`).
 
 The previous token is valid only until the current token is first used. The next token is derived
 from the current token and a cluster secret (`next_token`), so two nodes that receive concurrent
@@ -170,7 +170,7 @@ def begin_session(token: RefreshToken, key_id: UUID, now_ms: int, until_ms: int)
     )
 
 
-def is_due(chain: LoginSession, now_ms: int) -> bool:
+def is_renewal_due(chain: LoginSession, now_ms: int) -> bool:
     """Whether to prolong a login session that a browser uses; it keeps its first token."""
     return not chain.is_revoked and now_ms - chain.rotated_at > RENEWAL_INTERVAL_MS
 

@@ -482,7 +482,7 @@ class LoginSessions:
         def operation(chains: RecordEditor[LoginSession]) -> None:
             now = chains.draft.now_ms
             chain = chains.get(token.name)
-            if chain is not None and refresh_tokens.is_due(chain, now):
+            if chain is not None and refresh_tokens.is_renewal_due(chain, now):
                 renewed = refresh_tokens.begin_session(token, chain.key_id, now, until_ms)
                 chains.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
 
