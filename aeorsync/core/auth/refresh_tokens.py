@@ -192,7 +192,7 @@ def rotate(
     return msgspec.structs.replace(renewed, previous=old.digest, rotated_at=rotated_at)
 
 
-def join_records(versions: Sequence[LoginSession]) -> LoginSession:
+def merge_records(versions: Sequence[LoginSession]) -> LoginSession:
     """Merge versions of a session record that several nodes changed concurrently.
 
     Nodes that received the same token all returned the same next token. Any other difference means

@@ -48,7 +48,7 @@ KEPT_MS = 90 * DAY_MS
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
 SESSION_SCHEMA = RecordSchema(
-    "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
+    "refresh", LoginSession.from_json, refresh_tokens.merge_records, refresh_tokens.MAX_RECORD
 )
 SESSION_KEPT_MS = DAY_MS
 """How long an expired login session is kept, since the clocks of nodes differ."""

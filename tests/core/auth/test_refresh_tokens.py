@@ -14,7 +14,7 @@ KEY = UUID("660e8400-e29b-41d4-a716-446655440000")
 NOW = 1_000_000_000_000
 YEAR = 365 * 86_400_000
 GOOD, REUSED, OVER = TokenStatus.VALID, TokenStatus.REUSED, TokenStatus.EXPIRED
-token_status, join_records = refresh_tokens.token_status, refresh_tokens.join_records
+token_status, join_records = refresh_tokens.token_status, refresh_tokens.merge_records
 
 
 def token(n: int) -> RefreshToken:
