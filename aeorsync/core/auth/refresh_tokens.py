@@ -51,7 +51,7 @@ recently refreshed one."""
 SECRET_SIZE = 24  # bytes of the session's name and the first secret together
 MAX_RECORD = 4096  # bytes of JSON
 
-_FORM = re.compile(r"aeor_r_([0-9a-f]{16})([0-9a-f]{16})[0-9a-f]{32}\Z")
+_TOKEN_PATTERN = re.compile(r"aeor_r_([0-9a-f]{16})([0-9a-f]{16})[0-9a-f]{32}\Z")
 _CONTEXT = "aeorsync 2026 refresh token digest v1"
 _NEXT_CONTEXT = "aeorsync 2026 refresh token successor v1"
 _MARK_CONTEXT = "aeorsync 2026 refresh chain mark v1"
@@ -67,7 +67,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
     @classmethod
     def parse(cls, text: str) -> "RefreshToken":
         """Parse a token. A malformed token raises the same error as any invalid token."""
-        if not (form := _FORM.match(text)):
+        if not (form := _TOKEN_PATTERN.match(text)):
             raise invalid_token_error()
         return cls(half=form[1], chain=form[2], text=text)
 
