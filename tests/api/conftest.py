@@ -46,7 +46,7 @@ from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.core.auth.tokens import ROOT, SYNC, SigningKey
+from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, SigningKey
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
@@ -236,7 +236,7 @@ class Running:
 
     def peer(self) -> httpx.AsyncClient:
         """A client that is another node of the cluster."""
-        return self.client(self.mint(scope=SYNC))
+        return self.client(self.mint(scope=SYNC_SCOPE))
 
 
 MakeNode = Callable[..., AbstractAsyncContextManager[Running]]

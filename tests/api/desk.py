@@ -20,7 +20,7 @@ from starlette.types import Message
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import ROOT as ROOT_USER
-from aeorsync.core.auth.tokens import SYNC, SigningKey
+from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
@@ -61,7 +61,7 @@ def callers(here: Running) -> Iterator[Caller]:
     yield Caller("says nothing", "")
     yield Caller("expired", here.mint(life=-tokens.LEEWAY - 1))
     yield Caller("foreign", foreign)
-    yield Caller("peer", here.mint(scope=SYNC))
+    yield Caller("peer", here.mint(scope=SYNC_SCOPE))
     yield Caller("root", here.token)
     yield Caller("has no key", here.mint(subject=uuid4()), "--------", has_grant=False)
     ungranted = here.make_key(user_id=uuid4())[0]

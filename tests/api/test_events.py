@@ -21,7 +21,7 @@ from aeorsync.api.web import sse, startup_gate
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.peers.sync_stats import SyncCompleted
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS
@@ -586,7 +586,7 @@ async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(
         there.listen("/system/events") as everything,
         there.listen("/system/events?events=entries_created") as other,
         there.listen("/system/events?path_prefix=/a") as folder,
-        there.listen("/sync/events", there.here.mint(scope=SYNC)) as peer,
+        there.listen("/sync/events", there.here.mint(scope=SYNC_SCOPE)) as peer,
     ):
         streams = everything, other, folder, peer
         for stream in streams:

@@ -15,7 +15,7 @@ from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.core.versions import decode_entry
@@ -55,7 +55,7 @@ class Asker:
 
     def __init__(self, call: Browser, node_id: int) -> None:
         fields = {FROM_HEADER: str(node_id), "Accept": FRAMES_TYPE}
-        self.post = partial(call, "POST", token=call.here.mint(scope=SYNC), headers=fields)
+        self.post = partial(call, "POST", token=call.here.mint(scope=SYNC_SCOPE), headers=fields)
         self.post_ids = partial(self.post, headers={**fields, "Content-Type": IDS_TYPE})
         self.cursor: str | None = None
 

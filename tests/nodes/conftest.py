@@ -17,7 +17,7 @@ from uuid import UUID
 import pytest
 
 from aeorsync.cli.entry import main
-from aeorsync.core.auth.tokens import ROOT, SYNC, mint
+from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.hosts_apart import HostsApart
 from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_links, pair, wait_until
@@ -107,7 +107,7 @@ def pull_twice(*nodes: NodeProcess) -> None:
 def peer_token(node: NodeProcess, user: UUID = ROOT) -> str:
     """Return a token of the kind that the nodes of this cluster use to call each other."""
     now = int(time.time())
-    return mint(DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC)
+    return mint(DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC_SCOPE)
 
 
 def seconds_until(condition: Callable[[], object]) -> float:

@@ -52,7 +52,7 @@ from aeorsync.core.auth.refresh_tokens import (
     is_renewal_due,
     token_status,
 )
-from aeorsync.core.auth.tokens import ROOT, SYNC, Claims
+from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, Claims
 from aeorsync.core.paths import SYSTEM
 from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.runtime import bridge
@@ -202,7 +202,7 @@ class Authenticator:
 
     async def _authenticate_token(self, token: str, *, is_sync: bool) -> Caller:
         claims = self._verify_token(token)
-        if claims.scope == SYNC and not is_sync:
+        if claims.scope == SYNC_SCOPE and not is_sync:
             raise DeniedError("Token scope 'sync' cannot access this endpoint")
         if claims.key_id is None:
             access = EVERYTHING if claims.is_root else NOTHING
@@ -277,7 +277,7 @@ class Authenticator:
         claims = self._cache.claims.get(token)
         if claims is None or claims.expires + tokens.LEEWAY <= now:
             claims = tokens.verify(self.node.signing_key, token, now)
-            if claims.scope not in {None, SYNC}:
+            if claims.scope not in {None, SYNC_SCOPE}:
                 # An unknown scope was meant to limit the token, so it must not allow everything.
                 raise UnauthorizedError("Invalid or expired token")
             _add_to_cache(self._cache.claims, token, claims)

@@ -28,7 +28,7 @@ from nacl.bindings import crypto_sign_seed_keypair
 from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
 
 ROOT = UUID(int=0)
-SYNC = "sync"
+SYNC_SCOPE = "sync"
 
 SEED_SIZE = 32  # bytes
 MAX_TOKEN = 4096  # characters
@@ -123,7 +123,7 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_peer(self) -> bool:
         """Whether this is a node of the cluster."""
-        return self.is_root and self.scope == SYNC
+        return self.is_root and self.scope == SYNC_SCOPE
 
 
 _decode = msgspec.json.Decoder(Claims).decode

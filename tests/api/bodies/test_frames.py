@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, Frame, Kind
@@ -66,7 +66,7 @@ def test_excluded_paths_are_omitted_from_frames(
     for path in ("/p/a", "/p/b.tmp", "/q/c"):
         put(repository, path, b"1")
     body = {"paths": ["/p/**"], "excludes": ["**/*.tmp"]}
-    token = call.here.mint(scope=SYNC)
+    token = call.here.mint(scope=SYNC_SCOPE)
     headers = {"Accept": FRAMES_TYPE}
     reply = call("POST", "/sync/diff", json=body, headers=headers, token=token)
     header, items, end = read_frames(reply.content)

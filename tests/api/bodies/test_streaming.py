@@ -11,7 +11,7 @@ import pytest
 from starlette.types import Message
 
 from aeorsync.api.bodies import streaming
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import CorruptError
@@ -63,7 +63,7 @@ def call(start: Start, tmp_path: Path, helper: Helper) -> Browser:
 def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
     """Request the chunk as a peer and return (chunks, missing)."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, CHUNKS_HEADER: manner}
-    token = call.here.mint(scope=SYNC)
+    token = call.here.mint(scope=SYNC_SCOPE)
     reply = call("POST", "/sync/chunks", content=NAME, headers=headers, token=token)
     frames = Decoder().feed(reply.content)
     held = [parse_chunk(frame.payload) for frame in frames if frame.kind is Kind.CHUNK]

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.cluster import chunks
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
@@ -144,7 +144,7 @@ def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> Non
     left, budget.available = budget.available, 100
     asked = {"json": {"hashes": ["a" * 64] * 10}}
     assert call("POST", "/sync/chunks", **asked).status_code == 429
-    peer = call.here.mint(scope=SYNC)
+    peer = call.here.mint(scope=SYNC_SCOPE)
     assert call("POST", "/sync/chunks", token=peer, **asked).status_code == 200
     assert budget.available == 100
     budget.available = left
@@ -168,7 +168,7 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
     hashes = [name.hex() for name in (*secret, shown)]
     assert in_json(call, hashes) == [(shown.hex(), b"open")]
     assert in_frames(call, [*secret, shown]) == ([(shown, b"open")], secret)
-    assert len(in_json(call, hashes, token=call.here.mint(scope=SYNC))) == len(hashes)
+    assert len(in_json(call, hashes, token=call.here.mint(scope=SYNC_SCOPE))) == len(hashes)
 
 
 def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> None:
@@ -213,7 +213,7 @@ def ask(
 def test_useful_base_yields_a_delta_unless_whole_chunks_are_requested(
     held: Browser,
 ) -> None:
-    for token in (None, held.here.mint(scope=SYNC)):
+    for token in (None, held.here.mint(scope=SYNC_SCOPE)):
         [delta] = ask(held, NEW, OLD, token=token)
         assert (type(delta), len(delta.stored) < 100) == (Delta, True)
         assert [unpack(chunk) for chunk in apply_deltas(held.repository, [delta])] == [NEW]

@@ -7,7 +7,7 @@ from uuid import uuid4
 import msgspec
 import pytest
 
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
 from aeorsync.storage.tree import views as shelf_module
@@ -42,7 +42,7 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Br
 
 def test_peers_are_answered_in_frames(common: Browser) -> None:
     put(common.repository, "/a", b"x")
-    root, peer = common.repository.head.root, common.here.mint(scope=SYNC)
+    root, peer = common.repository.head.root, common.here.mint(scope=SYNC_SCOPE)
     fields = {"Accept": FRAMES_TYPE, **IDS}
     reply = common("POST", "/sync/nodes", content=root + bytes(32), headers=fields, token=peer)
     header, entries, missing, end = frames_of(reply)

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity, symlink_identity
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.cursors import Cursor, Phase, format_cursor, format_hex
@@ -135,7 +135,7 @@ def test_malformed_request_is_rejected(common: Browser, body: object, status: in
 
 @pytest.mark.parametrize("node_id", ["x", "-1", "1" * 40, "٣"])
 def test_invalid_node_id_is_rejected(common: Browser, node_id: str) -> None:
-    peer = common.here.mint(scope=SYNC)
+    peer = common.here.mint(scope=SYNC_SCOPE)
     headers = {NODE_HEADER: node_id.encode()}
     reply = common("POST", "/sync/diff", json={}, token=peer, headers=headers)
     assert reply.status_code == 400
@@ -151,8 +151,8 @@ def keep_a_secret(call: Browser) -> None:
 def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser) -> None:
     keep_a_secret(call)
     for scope, body, sees in (
-        (SYNC, {}, True),
-        (SYNC, {"paths": ["/a"]}, True),
+        (SYNC_SCOPE, {}, True),
+        (SYNC_SCOPE, {"paths": ["/a"]}, True),
         (None, {}, False),
         (None, {"include_system": True}, True),
         (None, {"paths": ["/.aeordb-system/**"]}, False),
@@ -171,7 +171,7 @@ def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     put_many(call.repository, ["/.aeordb-config/cors.json", "/.aeordb-permissions"])
     put(call.repository, "/.aeordb-logs/old/x", b"x")
     as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
-    answer = diff(call, call.here.mint(scope=SYNC), **as_aeordb)
+    answer = diff(call, call.here.mint(scope=SYNC_SCOPE), **as_aeordb)
     assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, names(b"1"))
 
 
@@ -186,7 +186,7 @@ def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser
         assert (told(reply)["files_added"], len(token) > 64) == (wanted, reply["more"])
     assert token == call.repository.head.root.hex()
     with patch("aeorsync.api.cluster.diff.PROJECTED_MAX", 3000):
-        reply = diff(call, call.here.mint(scope=SYNC))
+        reply = diff(call, call.here.mint(scope=SYNC_SCOPE))
         assert (told(reply)["files_added"], reply["more"]) == (["/0", "/1"], True)
         assert not diff(call)["more"]
 
@@ -233,7 +233,7 @@ def test_truncated_feed_is_never_read_with_a_gap(call: Browser) -> None:
 def test_frames_identify_the_node_and_carry_the_next_cursor(call: Browser) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
-    peer = call.here.mint(scope=SYNC)
+    peer = call.here.mint(scope=SYNC_SCOPE)
     header, items, end = in_frames(call, peer, cursor=None)
     assert (header.node_id, header.database) == (7, call.repository.database_id)
     assert header.deltas is True
@@ -256,7 +256,7 @@ def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> No
 
 
 def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
-    peer = call.here.mint(scope=SYNC)
+    peer = call.here.mint(scope=SYNC_SCOPE)
     cursor = in_frames(call, peer)[2].cursor
     with closing(memory_repository(5)) as source:
         put(source, "/x", b"1")
@@ -268,7 +268,7 @@ def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
 
 def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: Browser) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
-    peer = call.here.mint(scope=SYNC)
+    peer = call.here.mint(scope=SYNC_SCOPE)
     known = in_frames(call, peer, knowledge=True)[2].knowledge
     assert dict(known) == call.repository.known() != {}
     assert in_frames(call, peer, knowledge=False)[2].knowledge is None
@@ -285,7 +285,7 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
         return frames_of(reply)
 
     put(call.repository, "/a", b"a")
-    peer = call.here.mint(scope=SYNC)
+    peer = call.here.mint(scope=SYNC_SCOPE)
     end = in_frames(call, peer, node_id=3, knowledge=True)[2]
     text = mark(end.root_hash, end.knowledge).text
     [word] = page(text, peer)

@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from aeorsync.core.auth.serials import Serial, format_serial, parse_serial
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.api.conftest import Browser, NoMember
@@ -27,7 +27,7 @@ def ask(call: Browser, fields: dict[str, str], path: str = "/sync/diff") -> http
     """Call as node 42, unless the fields say otherwise."""
     headers = {"Accept": FRAMES_TYPE, FROM_HEADER: "42", **fields}
     body = {} if path == "/sync/diff" else {"t0": 1, "node_id": 42}
-    return call("POST", path, json=body, headers=headers, token=call.here.mint(scope=SYNC))
+    return call("POST", path, json=body, headers=headers, token=call.here.mint(scope=SYNC_SCOPE))
 
 
 def test_diff_registers_the_caller_as_a_member_and_refuses_a_removed_node(

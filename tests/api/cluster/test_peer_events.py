@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.api.web import sse
 from aeorsync.cluster.feed import has_relevant_changes
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
@@ -45,7 +45,7 @@ def test_changes_from_the_requesting_node_are_not_relevant_to_it(
 async def test_peer_receives_the_root_and_its_changes_but_no_echo(
     there: Served,
 ) -> None:
-    repository, token = there.repository, there.here.mint(scope=SYNC)
+    repository, token = there.repository, there.here.mint(scope=SYNC_SCOPE)
     async with (
         there.listen("/sync/events?node_id=5", token) as theirs,
         there.listen("/sync/events?node_id=6", token) as others,
@@ -68,7 +68,7 @@ async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
     there: Served,
 ) -> None:
     node = there.here.node
-    token = there.here.mint(scope=SYNC)
+    token = there.here.mint(scope=SYNC_SCOPE)
     node.member.guarantees.positions.record_acknowledgement(6, 0, Taken(None, hears=[5]), "")
     source = memory_repository(node=5)
     path, seldom = "/sync/events?node_id=6", {"X-AeorSync-Pulse": "60"}

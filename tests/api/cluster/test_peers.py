@@ -20,7 +20,7 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.addresses import parse_address
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.errors import NotFoundError
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
@@ -200,7 +200,7 @@ def test_malformed_request_is_rejected(call: Browser, member: FakeMember) -> Non
 
 def test_a_peer_may_leave(call: Browser, member: FakeMember) -> None:
     call("POST", "/sync/peers", json={"address": "http://b:1", "node_id": 9})
-    token = call.here.mint(scope=SYNC)
+    token = call.here.mint(scope=SYNC_SCOPE)
     for body, removed in (
         ({"node_id": 9, "told": 8}, False),  # another node was meant
         ({"node_id": 9, "told": 7}, True),
@@ -226,7 +226,7 @@ def test_trigger_accepts_force_peer_and_direction(call: Browser, member: FakeMem
 def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
     call: Browser, member: FakeMember
 ) -> None:
-    token = call.here.mint(scope=SYNC)
+    token = call.here.mint(scope=SYNC_SCOPE)
     reply = call("POST", "/sync/wake", json={"node_id": 9}, token=token)
     assert (reply.status_code, reply.json()) == (202, {"accepted": True, "linked": False})
     member.links[9] = peer_state(9, "http://b", None)
@@ -246,7 +246,7 @@ def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
 
 
 def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: Browser) -> None:
-    token = common.here.mint(scope=SYNC)
+    token = common.here.mint(scope=SYNC_SCOPE)
     whole = common.json("POST", "/sync/clock", json={"t0": 5}, token=token)
     assert (whole["t0"], whole["node_id"]) == (5, 7)
     assert whole["database"] == common.repository.database_id
@@ -275,7 +275,7 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
     call: Browser, member: FakeMember
 ) -> None:
     # A sync token cannot join, and does not count.
-    assert {join(call, token=call.here.mint(scope=SYNC)).status_code for _ in range(6)} == {403}
+    assert {join(call, token=call.here.mint(scope=SYNC_SCOPE)).status_code for _ in range(6)} == {403}
     reply = join(call, {"node_url": "http://c:1", "label": "C", "node_id": 99})
     told = reply.json()
     assert (reply.status_code, reply.headers["cache-control"]) == (200, "no-store")

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from aeorsync.api.cluster.seen_versions import VersionStatus, version_status
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry
 from tests.api.conftest import Browser
@@ -74,7 +74,7 @@ def test_request_from_a_peer_is_not_forwarded_to_other_peers(
     member = common.here.node.member
     monkeypatch.setattr(member, "dial_restricted_peers", lambda: asked.append("others") or [])
     body = {"versions": {"/folder": {"version": "", "etag": ""}}}  # nobody has seen it
-    reply = common("POST", "/sync/seen", json=body, token=common.here.mint(scope=SYNC))
+    reply = common("POST", "/sync/seen", json=body, token=common.here.mint(scope=SYNC_SCOPE))
     assert (reply.status_code, asked) == (200, [])
     assert common("POST", "/sync/seen", json=body).status_code == 200
     assert asked == ["others"], "a folder client relies on this node to ask them"

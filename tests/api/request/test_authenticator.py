@@ -7,7 +7,7 @@ import pytest
 from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from tests.api.asking import later, problem, put
 from tests.api.conftest import Browser, Start
 
@@ -53,7 +53,7 @@ def test_a_token_may_come_in_the_url(still: Browser) -> None:
 
 
 def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
-    token = still.here.mint(scope=SYNC)
+    token = still.here.mint(scope=SYNC_SCOPE)
     for method, url in (("GET", "/files"), ("GET", "/files/a"), ("PUT", "/files/a")):
         reply = still(method, url, token=token)
         assert reply.status_code == 403
@@ -70,7 +70,7 @@ def test_token_with_an_unknown_scope_is_rejected(still: Browser, scope: str) -> 
 @pytest.mark.parametrize("url", ["/sync/diff", "/sync/chunks"])
 def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str) -> None:
     body: dict[str, list[str]] = {"hashes": []}
-    token = still.here.mint(scope=SYNC)
+    token = still.here.mint(scope=SYNC_SCOPE)
     assert still.status("POST", f"{url}?token={token}", json=body, token="") == 401
     assert still.status("POST", f"{url}?token=x", json=body, token=token) == 200
 
@@ -87,7 +87,7 @@ def test_token_subject_must_be_the_user_of_its_key(call: Browser) -> None:
 
 def test_a_root_key_with_rules_is_not_root(call: Browser) -> None:
     text, record = call.here.make_key(rules=(KeyRule("**", "crudlify"),))
-    sync = call.here.mint(key_id=record.key_id, scope=SYNC)
+    sync = call.here.mint(key_id=record.key_id, scope=SYNC_SCOPE)
     assert status(call, text) == 200
     assert status(call, text, "/sync/peers") == 403
     assert status(call, sync, "/sync/peers") == 403

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.api.files.uploads import MAX_SMALL_BODY
 from aeorsync.api.web.endpoint import Revisions
 from aeorsync.api.web.router import Router
-from aeorsync.core.auth.tokens import SYNC
+from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
@@ -252,7 +252,7 @@ def test_fork_contents_are_hidden_unless_the_fork_is_named(call: Browser) -> Non
     assert "secret" not in call("POST", "/sync/diff", json={}).text
     assert "secret" not in call("GET", "/files?depth=-1").text + call("GET", "/files/deleted").text
     assert call.read("/.aeordb-system/forks") is None
-    part = {"json": {"paths": ["/docs/**"]}, "token": call.here.mint(scope=SYNC)}
+    part = {"json": {"paths": ["/docs/**"]}, "token": call.here.mint(scope=SYNC_SCOPE)}
     told = call.json("POST", "/sync/diff", **part)["changes"]["files_added"]
     assert [item["path"] for item in told if "fork" in item["path"]] == []
 

@@ -17,7 +17,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.core.auth.tokens import SYNC, SigningKey
+from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
@@ -110,7 +110,7 @@ class Member(Link):
             one for one in self._servers.hosts if rights.writable_paths(one.number) != EVERYTHING
         ]
         return [
-            PeerClient(Connection("http://peer", lambda: here.mint(scope=SYNC), Wire(host)))
+            PeerClient(Connection("http://peer", lambda: here.mint(scope=SYNC_SCOPE), Wire(host)))
             for host in hosts
             if host.number != self.node_id and (here := host.here)
         ]
