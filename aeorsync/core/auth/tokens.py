@@ -34,7 +34,7 @@ SEED_SIZE = 32  # bytes
 MAX_TOKEN = 4096  # characters
 LEEWAY = 60  # seconds that clocks may differ before an expired token is refused
 
-_FORM = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\Z")
+_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\Z")
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,7 +160,7 @@ def verify(key: SigningKey, token: str, now: int) -> Claims:
     text.
     """
     # Length and form are checked first: a crafted token could make the decoding below slow.
-    if len(token) > MAX_TOKEN or not _FORM.match(token):
+    if len(token) > MAX_TOKEN or not _TOKEN_PATTERN.match(token):
         raise _invalid_token_error()
     try:
         claims = key.open(token)
