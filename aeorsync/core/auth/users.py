@@ -52,7 +52,7 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
         return self.rules, *self.bounds
 
 
-def join_records(versions: Sequence[UserRecord]) -> UserRecord:
+def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
     """Merge versions of a user record that several nodes changed concurrently.
 
     ``versions`` begins with the winner. The restrictions of every version, deactivation and rules,

@@ -45,7 +45,7 @@ DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
-USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
+USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.merge_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
 SESSION_SCHEMA = RecordSchema(
     "refresh", LoginSession.from_json, refresh_tokens.merge_records, refresh_tokens.MAX_RECORD

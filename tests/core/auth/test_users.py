@@ -74,18 +74,18 @@ def test_suspension_wins_a_concurrent_change() -> None:
     off = replace(ADA, is_active=False)
     renamed = replace(ADA, username="countess")
     for versions in ([off, renamed], [renamed, off]):
-        assert not users.join_records(versions).is_active
+        assert not users.merge_records(versions).is_active
 
 
 def test_rules_set_concurrently_on_two_nodes_both_apply() -> None:
     one, two = (replace(ADA, rules=(rule,)) for rule in (A, B))
-    assert set(users.join_records([one, two]).rule_lists) == {(A,), (B,)}
-    assert users.join_records([one, two, one]).rule_lists == ((A,), (B,))
+    assert set(users.merge_records([one, two]).rule_lists) == {(A,), (B,)}
+    assert users.merge_records([one, two, one]).rule_lists == ((A,), (B,))
 
 
 def test_merge_keeps_rule_removal_and_retains_the_other_rules_as_bounds() -> None:
     ruled = replace(ADA, rules=(A,), bounds=((B,),))
     for versions in ([ruled, ADA], [ADA, ruled]):
-        joined = users.join_records(versions)
+        joined = users.merge_records(versions)
         assert joined.rules == ()
         assert joined.bounds == ((A,), (B,))
