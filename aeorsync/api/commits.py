@@ -126,7 +126,9 @@ async def commit(call: Call) -> Json[CommitReply]:
         # The writer thread checks each path again and blocks other writes, so cache the results.
         caller = replace(caller, access=caller.access.with_cache())
         checking = partial(build_change_batch, node, caller, request, chunks, denied)
-        changes = await (call.run_queued if caller.access.is_slow_to_check else bridge.run)(checking)
+        changes = await (call.run_queued if caller.access.is_slow_to_check else bridge.run)(
+            checking
+        )
         stated = await bridge.run(_validate_origins, node, request) if request.origins else []
         step = _CommitOperation(
             node, permissions.feed_positions_for(call), request, changes, stated
@@ -395,7 +397,9 @@ def _path_and_base(
     # Not `error_path`: a commit has thousands of changes, and `try` costs nothing without errors.
     try:
         path = _non_root_path(item.path)
-        if not caller.access.is_unrestricted and not any(caller.access.may(path, op) for op in ops):
+        if not caller.access.is_unrestricted and not any(
+            caller.access.may(path, op) for op in ops
+        ):
             raise not_found_error(path)
         return path, None if item.base is None else etag_headers.base_vector(node, path, item.base)
     except AeorError as error:
@@ -621,7 +625,9 @@ def _describe_changes(node: Node, changes: Iterable[Done]) -> list[Committed]:
     found = []
     for done in changes:
         version = done.version
-        is_conflict = done.is_conflict and node.repository.policies.at(done.path).needs_manual_resolution
+        is_conflict = (
+            done.is_conflict and node.repository.policies.at(done.path).needs_manual_resolution
+        )
         if version is None:
             found.append(Committed(path=done.path, conflict=is_conflict))
             continue

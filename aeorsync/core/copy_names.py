@@ -24,7 +24,9 @@ _CONFLICT_SUFFIX: Final = re.compile(
 )
 
 
-def conflict_copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = ()) -> str:
+def conflict_copy_name(
+    name: str, version: str, updated_ms: int, taken: Container[str] = ()
+) -> str:
     """Return the name of the conflict copy for a version of the file ``name``.
 
     ``name`` is the last component of the path. ``updated_ms`` is the time at which a node accepted

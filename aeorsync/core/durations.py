@@ -18,5 +18,7 @@ def duration_text(seconds: int) -> str:
     """Format a duration in the largest unit that divides it evenly."""
     if not seconds:
         return "0"
-    unit = next(unit for unit in reversed(_SECONDS_PER_UNIT) if not seconds % _SECONDS_PER_UNIT[unit])
+    unit = next(
+        unit for unit in reversed(_SECONDS_PER_UNIT) if not seconds % _SECONDS_PER_UNIT[unit]
+    )
     return f"{seconds // _SECONDS_PER_UNIT[unit]}{unit}"

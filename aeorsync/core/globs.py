@@ -109,7 +109,10 @@ class Glob:
 
     def templates(self) -> list[bytes]:
         """Return a template for each alternative, with a NUL in place of each wildcard."""
-        return [_symbols_to_template(symbols) for symbols in _read_alternatives(self.text.encode().lstrip(b"!"))]
+        return [
+            _symbols_to_template(symbols)
+            for symbols in _read_alternatives(self.text.encode().lstrip(b"!"))
+        ]
 
 
 def literal_prefix(text: str) -> str:

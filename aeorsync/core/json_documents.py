@@ -98,7 +98,9 @@ def _encode_object(members: _Object) -> bytes:
     if len(members) <= _PIECE_SIZE:
         return _encode(members)
     rest = iter(members.items())
-    pieces = (_encode(dict(islice(rest, _PIECE_SIZE)))[1:-1] for _ in range(0, len(members), _PIECE_SIZE))
+    pieces = (
+        _encode(dict(islice(rest, _PIECE_SIZE)))[1:-1] for _ in range(0, len(members), _PIECE_SIZE)
+    )
     return b"{%s}" % b",".join(pieces)
 
 

@@ -59,7 +59,9 @@ def restricted_read_bits(stored_type: str) -> int:
 @lru_cache  # called for each row of a listing, mostly with equal arguments
 def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return restrict_mode(EXECUTABLE_MODE if is_executable else DEFAULT_MODE, restricted_read_bits(stored_type))
+    return restrict_mode(
+        EXECUTABLE_MODE if is_executable else DEFAULT_MODE, restricted_read_bits(stored_type)
+    )
 
 
 @lru_cache
@@ -82,7 +84,8 @@ def inherit_restrictions(stored_type: str, previous: str, *, is_exact: bool = Fa
     if not has_mode_mark(previous):
         return stored_type
     return _with_mode_mark(
-        stored_type, restricted_read_bits(stored_type) | (0 if is_exact else restricted_read_bits(previous))
+        stored_type,
+        restricted_read_bits(stored_type) | (0 if is_exact else restricted_read_bits(previous)),
     )
 
 

@@ -39,7 +39,10 @@ _STATUS_FILE_START: Final = re.compile(rb'\{"local":"/.*","url":"http')
 EXAMINED_NAMES: Final = _DATA_FOLDER_NAMES | _LEDGER
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
-TRIGGER_NAMES: Final = (EXAMINED_NAMES | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {"packs", "lock"}
+TRIGGER_NAMES: Final = (EXAMINED_NAMES | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {
+    "packs",
+    "lock",
+}
 """Without one of these names, neither `classify_folder` nor `classify_file` finds anything."""
 _SEED: Final = rb"[A-Za-z0-9+/]{43}="
 _SIGNING_KEY: Final = re.compile(_SEED + rb"\s+check [0-9a-f]{16}\s*\Z")
@@ -111,7 +114,9 @@ def classify_content(head: bytes) -> InternalFileKind | None:
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
         return InternalFileKind.IDENTITY
     return (
-        InternalFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
+        InternalFileKind.LOGIN
+        if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT)
+        else None
     )
 
 

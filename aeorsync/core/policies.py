@@ -81,7 +81,11 @@ class PathPolicy(msgspec.Struct, frozen=True):
 
     def apply_conflict_policy(self, visible: VisibleVersions) -> VisibleVersions:
         """Return the visible versions, without conflicts that need no manual resolution."""
-        return visible if self.needs_manual_resolution or not visible.losers else VisibleVersions(visible.winner)
+        return (
+            visible
+            if self.needs_manual_resolution or not visible.losers
+            else VisibleVersions(visible.winner)
+        )
 
 
 def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:
@@ -126,7 +130,9 @@ class PolicyTable:
                 above.keep_versions if policy.keep_versions is None else policy.keep_versions,
             )
         # Whether there is a folder whose content only some nodes keep.
-        self.has_partial_replication: Final = any(here.is_partially_replicated for here in self._effective.values())
+        self.has_partial_replication: Final = any(
+            here.is_partially_replicated for here in self._effective.values()
+        )
 
     def effective_policy(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
@@ -159,7 +165,9 @@ class PolicyTable:
 
         ``may_know`` returns whether the reader is allowed to know about a folder.
         """
-        conflict_policies = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
+        conflict_policies = [
+            (one.folder, one.conflicts) for one in self.all.values() if one.conflicts
+        ]
         known = [one for one in conflict_policies if may_know(one[0])]
         if not self.has_newest_wins or not known:
             return ""

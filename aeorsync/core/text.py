@@ -24,7 +24,9 @@ def decode_text(data: bytes) -> str:
     Raises `BadRequestError` if the file cannot be decoded. The message gives the line and the
     remedy.
     """
-    mark, encoding = next((one for one in _BYTE_ORDER_MARKS if data.startswith(one[0])), (b"", "utf-8"))
+    mark, encoding = next(
+        (one for one in _BYTE_ORDER_MARKS if data.startswith(one[0])), (b"", "utf-8")
+    )
     body = data[len(mark) :]
     try:
         text = body.decode(encoding)

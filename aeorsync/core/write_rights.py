@@ -101,7 +101,9 @@ def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
         return _filter_from_layers(layers, str)
 
 
-def _filter_from_layers(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str]) -> Filters:
+def _filter_from_layers(
+    layers: dict[int, list[TreePath]], to_glob: Callable[[str], str]
+) -> Filters:
     opened, closed, reopened, closed_again = (
         [_subtree_glob(to_glob(folder)) for folder in layers.get(layer, ())]
         for layer in (_OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN)
@@ -110,7 +112,9 @@ def _filter_from_layers(layers: dict[int, list[TreePath]], to_glob: Callable[[st
     if 0 in layers:
         outside = (_glob_matching_none(opened),) if opened else ("/**",)
     if reopened:
-        return _validate_filters((_glob_matching_none(closed), *reopened), (*outside, *closed_again))
+        return _validate_filters(
+            (_glob_matching_none(closed), *reopened), (*outside, *closed_again)
+        )
     return _validate_filters((), (*outside, *closed))
 
 

@@ -95,4 +95,6 @@ def test_nodes_agree_on_every_shared_path_after_random_edits(
     cycle(ours, peer, start_time=start)
     for path in (f"/{name}" for name in range(9)):
         here, there = entry_at(ours, path), entry_at(theirs, path)
-        assert here == there or (here is None and there is not None and predates_start(there, start))
+        assert here == there or (
+            here is None and there is not None and predates_start(there, start)
+        )

@@ -180,7 +180,12 @@ def test_invalid_glob_list_is_rejected(lists: tuple[list[str], list[str]]) -> No
 
 
 def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
-    assert validate_peer_globs(["/docs", "/a/*", r"/a\-b"]) == ("/docs", "/docs/**", "/a/*", r"/a\-b")
+    assert validate_peer_globs(["/docs", "/a/*", r"/a\-b"]) == (
+        "/docs",
+        "/docs/**",
+        "/a/*",
+        r"/a\-b",
+    )
     assert Filter.parse(validate_peer_globs(["/"])).passes("/a/b")
 
 

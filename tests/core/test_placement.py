@@ -7,10 +7,19 @@ from random import Random
 import msgspec
 import pytest
 
-from aeorsync.core.placement import PARTITIONS, PlacementMap, ContentNode, fnv1a, make_map, partition_of
+from aeorsync.core.placement import (
+    PARTITIONS,
+    ContentNode,
+    PlacementMap,
+    fnv1a,
+    make_map,
+    partition_of,
+)
 
 
-def history(seed: int, zones: Sequence[str | None] = (None,)) -> tuple[list[ContentNode], int, dict]:
+def history(
+    seed: int, zones: Sequence[str | None] = (None,)
+) -> tuple[list[ContentNode], int, dict]:
     """Nodes that joined, some at once, and of which some were removed, some by a wrong clock.
 
     With them the number of copies, and the zones of those that were not removed.
@@ -89,7 +98,11 @@ def test_files_of_one_folder_are_spread_evenly() -> None:
 def test_without_copies_all_nodes_hold_everything_and_without_nodes_nobody_anything() -> None:
     sites = [ContentNode(node, 0) for node in range(1, 5)]
     assert {tuple(sorted(one)) for one in make_map(sites, None).partitions} == {(1, 2, 3, 4)}
-    assert make_map([], 2).holders(0) == make_map([ContentNode(1, 0)], 2, failed={1}).holders(270) == ()
+    assert (
+        make_map([], 2).holders(0)
+        == make_map([ContentNode(1, 0)], 2, failed={1}).holders(270)
+        == ()
+    )
 
 
 def test_more_nodes_than_copies_of_all_partitions_are_balanced() -> None:
@@ -105,7 +118,8 @@ def test_different_maps_have_different_digests() -> None:
 
 def test_later_versions_compute_the_same_map() -> None:
     sites = [
-        ContentNode(node, node % 7, 9 if node % 5 == 0 else None, f"{node % 3}") for node in range(1, 20)
+        ContentNode(node, node % 7, 9 if node % 5 == 0 else None, f"{node % 3}")
+        for node in range(1, 20)
     ]
     assert make_map(sites, 3, failed={1, 2}).digest == "0159875898ec427f"
 

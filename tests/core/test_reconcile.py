@@ -7,13 +7,13 @@ import pytest
 
 from aeorsync.core.reconcile import (
     FOLDER,
+    Action,
     Base,
     Decision,
     Direction,
-    SyncPolicy,
     KeepReason,
     State,
-    Action,
+    SyncPolicy,
     has_same_content,
     reconcile,
 )
@@ -77,9 +77,9 @@ def test_decision_loses_no_content_that_only_one_side_has() -> None:
 def test_reconciling_again_after_the_action_does_nothing() -> None:
     for *states, policy, decision in decisions():
         again = reconcile(*after(decision, *states), policy)
-        assert again == decision if decision.verb is Action.KEEP else again.verb is Action.NOTHING, (
-            states
-        )
+        assert (
+            again == decision if decision.verb is Action.KEEP else again.verb is Action.NOTHING
+        ), states
 
 
 def test_the_sides_are_treated_alike() -> None:

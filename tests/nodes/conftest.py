@@ -107,7 +107,9 @@ def pull_twice(*nodes: NodeProcess) -> None:
 def peer_token(node: NodeProcess, user: UUID = ROOT) -> str:
     """Return a token of the kind that the nodes of this cluster use to call each other."""
     now = int(time.time())
-    return mint(DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC_SCOPE)
+    return mint(
+        DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC_SCOPE
+    )
 
 
 def seconds_until(condition: Callable[[], object]) -> float:

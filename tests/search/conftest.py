@@ -100,7 +100,9 @@ class Kept:
         limit: int = 100,
     ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """Return one page of search results."""
-        question = SearchQuery(parse_query(words), looks, folder, Access.from_rule_lists([rules]), allows)
+        question = SearchQuery(
+            parse_query(words), looks, folder, Access.from_rule_lists([rules]), allows
+        )
         with database.reading(self.path) as index:
             return Finder(index, question).page(place, limit)
 

@@ -68,9 +68,13 @@ def test_bounds_cover_all_allowed_paths() -> None:
     assert EVERYTHING.allowed_roots(Op.READ) == ["/"]
     assert NOTHING.allowed_roots(Op.READ) == []
     assert ACCESS.allowed_roots(Op.READ) == ["/open", "/single"]
-    assert Access.from_rule_lists([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).allowed_roots(Op.READ) == ["/a"]
+    assert Access.from_rule_lists([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).allowed_roots(
+        Op.READ
+    ) == ["/a"]
     assert Access.from_rule_lists([[("!/a/**", "-r------")]]).allowed_roots(Op.READ) == ["/"]
-    assert Access.from_rule_lists([[("**/x", "-r------"), ("/a/**", "-r------")]]).allowed_roots(Op.READ) == ["/"]
+    assert Access.from_rule_lists([[("**/x", "-r------"), ("/a/**", "-r------")]]).allowed_roots(
+        Op.READ
+    ) == ["/"]
     assert Access.from_rule_lists([[("/a/**", "c-------")]]).allowed_roots(Op.READ) == []
     both = Access.from_rule_lists([[("**", "-r------")], [("/a/**", "-r------")]])
     assert both.allowed_roots(Op.READ) == ["/a"]

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import count
 
-from aeorsync.core.reconcile import FOLDER, SyncPolicy, State
+from aeorsync.core.reconcile import FOLDER, State, SyncPolicy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
 from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState

@@ -139,7 +139,9 @@ def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: V
         kind=finding.kind or Kind.FILE,
         content=content,
         target=finding.target,
-        content_type=modes.restrict_read_bits(finding.content_type, before.restricted_read_bits if before else 0),
+        content_type=modes.restrict_read_bits(
+            finding.content_type, before.restricted_read_bits if before else 0
+        ),
         executable=before.executable if before is not None and is_edit else False,
         mtime=draft.now_ms * 1_000_000,
         created=before.created if before is not None and is_edit else draft.now_ms,

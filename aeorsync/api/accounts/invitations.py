@@ -289,7 +289,10 @@ def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> 
     access = None if record is None else node.accounts.access(record)
     if access is None:
         return terms.may_write
-    return access.may_inside_or_above(terms.path, Op.CREATE, Op.UPDATE) and access.may_write_somewhere()
+    return (
+        access.may_inside_or_above(terms.path, Op.CREATE, Op.UPDATE)
+        and access.may_write_somewhere()
+    )
 
 
 def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyRecord]:

@@ -133,7 +133,9 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     )
     password = request.password
     link = PublicLink(
-        secret_hash=public_links.digest(public_links.derive_link_secret(record.key_id, node.seal_secret)),
+        secret_hash=public_links.digest(
+            public_links.derive_link_secret(record.key_id, node.seal_secret)
+        ),
         path=path,
         thing_created=created,
         title=title,
@@ -254,7 +256,11 @@ def link_state(
 ) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
     is_used_up = link.downloads is not None and use.downloads >= link.downloads
-    if not record.is_usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):
+    if (
+        not record.is_usable(node.wall.now_ms())
+        or is_used_up
+        or not node.accounts.has_user(record)
+    ):
         return "ended"
     path = TreePath(link.path)
     visible = view.sight(path)

@@ -24,7 +24,7 @@ from aeorsync.core.auth.users import (
     check_email,
     check_tags,
     check_username,
-    duplicates,
+    duplicate_user_ids,
 )
 from aeorsync.errors import (
     BadRequestError,
@@ -133,13 +133,13 @@ def _patched_fields(patch: UserPatch) -> dict[str, object]:
 
 
 def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
-    is_duplicate = user.user_id in duplicates([user, *others])
+    is_duplicate = user.user_id in duplicate_user_ids([user, *others])
     return UserReply(**msgspec.structs.asdict(user), is_duplicate=is_duplicate)
 
 
 def _all_user_replies(node: Node) -> list[UserReply]:
     users = node.accounts.users.all()
-    duplicate_ids = duplicates(users)
+    duplicate_ids = duplicate_user_ids(users)
     return [
         UserReply(**msgspec.structs.asdict(user), is_duplicate=user.user_id in duplicate_ids)
         for user in users

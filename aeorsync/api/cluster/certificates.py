@@ -94,7 +94,9 @@ async def revoke(call: Call) -> Json[CertificateState]:
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000
     shown = revocations.shown(node_id)
     # A key created after a revocation may have a creation time in the future.
-    latest = revocations.until(node_id) + 1 if shown is None else Serial.from_int(shown).key_created
+    latest = (
+        revocations.until(node_id) + 1 if shown is None else Serial.from_int(shown).key_created
+    )
     made = max(now, latest)
     await bridge.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
     names = await bridge.run(node.member.names)

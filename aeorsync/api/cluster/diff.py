@@ -530,7 +530,9 @@ class DiffPage:
             case Kind.DIRECTORY:
                 return self._changes.directories_deleted
 
-    def _add_live(self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool) -> None:
+    def _add_live(
+        self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool
+    ) -> None:
         changes = self._changes
         match Kind(visible.winner.kind):
             case Kind.FILE:
@@ -566,7 +568,8 @@ class DiffPage:
             mode=f"{version.mode:o}",
             # An edit made without knowledge of a chmod 600 must not make the copies readable
             # again.
-            reopened=version.is_reopened and not any(one.restricted_read_bits for one in entry.versions),
+            reopened=version.is_reopened
+            and not any(one.restricted_read_bits for one in entry.versions),
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,

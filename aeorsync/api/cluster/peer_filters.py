@@ -10,8 +10,8 @@ from typing import TypeVar
 
 import msgspec
 
-from aeorsync.core.globs import escape, literal_prefix, is_literal_path
-from aeorsync.core.protection import unicode_spellings, private_store_path
+from aeorsync.core.globs import escape, is_literal_path, literal_prefix
+from aeorsync.core.protection import private_store_path, unicode_spellings
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
 from aeorsync.storage.tree.views import View

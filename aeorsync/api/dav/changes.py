@@ -266,7 +266,9 @@ async def delete(call: Call) -> Response:
 
     def operation(draft: Draft) -> None:
         copy = find_copy(call.node.repository, draft, path, access)
-        check_conditions(call, home, draft.live(home) if copy is None else VisibleVersions(copy.version))
+        check_conditions(
+            call, home, draft.live(home) if copy is None else VisibleVersions(copy.version)
+        )
         require_all_levels(call, draft, path)
         if copy is None:
             run_or_deny(call, path, remove, draft)

@@ -13,7 +13,12 @@ from dataclasses import dataclass
 from aeorsync.api.dav.resources import Resource
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy, looks_like_copy_of, original_name
+from aeorsync.core.copy_names import (
+    conflict_copy_name,
+    looks_like_copy,
+    looks_like_copy_of,
+    original_name,
+)
 from aeorsync.core.paths import TreePath, from_key, join, parent, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DeniedError
@@ -90,7 +95,11 @@ def find_copy(
     repository: Repository, tree: View | Draft, path: TreePath, access: Access
 ) -> ConflictCopy | None:
     """Return the conflict copy that a path names; None if there is none that the key may know."""
-    if path == paths.ROOT or not looks_like_copy(paths.name(path)) or not access.may_know_exists(path):
+    if (
+        path == paths.ROOT
+        or not looks_like_copy(paths.name(path))
+        or not access.may_know_exists(path)
+    ):
         return None
     view = tree.view if isinstance(tree, Draft) else tree
     originals = filter(access.may_know_exists, _possible_originals(view, path))

@@ -160,7 +160,9 @@ class Locks:
     def _is_hidden(self, path: TreePath) -> bool:
         """Whether the caller can neither see nor change what is at a path."""
         access = self._caller.access
-        return not (_may_change(access, path) or access.may_know_exists(path) or access.may_list(path))
+        return not (
+            _may_change(access, path) or access.may_know_exists(path) or access.may_list(path)
+        )
 
     def _has_ended(self, lock: Lock) -> bool:
         return lock.until_ms <= self._now_ms or not self._applies(lock, lock.path)

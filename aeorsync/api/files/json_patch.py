@@ -83,7 +83,9 @@ async def apply_merge_patch(call: Call) -> Json[FileReply]:
         async with lock:
             for _ in range(_MAX_ATTEMPTS):
                 try:
-                    return await _try_merge(call, upload, patch, ALL_LEVELS if depth is None else depth)
+                    return await _try_merge(
+                        call, upload, patch, ALL_LEVELS if depth is None else depth
+                    )
                 except StaleError:
                     continue
     raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")

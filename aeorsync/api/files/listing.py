@@ -386,7 +386,9 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
 def listing_item(node: Node, row: Child, access: Access) -> Item:
     """Return the listing item for an entry."""
     version = row.version
-    flags = UNSET if access.is_unrestricted else permissions.listed_flags(access, row.path, row.kind)
+    flags = (
+        UNSET if access.is_unrestricted else permissions.listed_flags(access, row.path, row.kind)
+    )
     if version is None or row.entry is None:
         return _implicit_folder_item(row.path, flags)
     is_file = version.kind == Kind.FILE

@@ -225,4 +225,6 @@ def _unused_path(
             return sight is not None or draft.has_inside(to_key(path))
 
     taken = Taken()
-    return paths.join(folder, find_numbered_name_fast(name, taken, " ({})") if name in taken else name)
+    return paths.join(
+        folder, find_numbered_name_fast(name, taken, " ({})") if name in taken else name
+    )

@@ -53,7 +53,8 @@ class Caller:
     session: RefreshToken | None = None
     # Id of the root-issued key from which the caller's key descends.
     ancestor_key_id: UUID | None = None
-    # `api_keys.derive_holder_secret` the key that was sent; empty for a caller with a token or a cookie.
+    # `api_keys.derive_holder_secret` the key that was sent; empty for a caller with a token or a
+    # cookie.
     secret: bytes = field(default=b"", repr=False, compare=False)
 
     @property

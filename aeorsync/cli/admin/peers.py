@@ -255,7 +255,9 @@ def _read_bandwidth_limit(text: str | None) -> int | str | None:
 def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
     """Return the given globs after a check; older nodes accept globs that match nothing."""
     try:
-        return None if given is None else list(validate_peer_globs([glob for glob in given if glob]))
+        return (
+            None if given is None else list(validate_peer_globs([glob for glob in given if glob]))
+        )
     except BadRequestError as error:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 

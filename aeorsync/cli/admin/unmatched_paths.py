@@ -62,7 +62,9 @@ async def _find_closest_path(client: "BaseClient", path: TreePath) -> _ClosestPa
         try:
             entry = await client.stat(join(found, name))
         except NotFoundError:
-            alike = [one async for one in client.list(found) if fold_case(one.name) == fold_case(name)]
+            alike = [
+                one async for one in client.list(found) if fold_case(one.name) == fold_case(name)
+            ]
             if not alike:
                 return _ClosestPath()
             entry = min(alike, key=lambda one: to_nfc(one.name) != to_nfc(name))

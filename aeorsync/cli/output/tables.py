@@ -90,7 +90,8 @@ def _format_clock_offset(peer: dict[str, Any]) -> str:
 def _format_globs(texts: list[str]) -> str:
     """Return the globs of a link; marks those that match no path, which older nodes accepted."""
     return ", ".join(
-        f"{text} (which matches nothing)" if Glob.parse(text).matches_no_path else text for text in texts
+        f"{text} (which matches nothing)" if Glob.parse(text).matches_no_path else text
+        for text in texts
     )
 
 

@@ -189,7 +189,9 @@ class PrivateReadCalls(BaseClient):
             one for one in _match_glob(remote, query.get("glob")) if names[one] > after_parts
         ]
         if name is not None:
-            wanted = [one for one in wanted if paths.fold_case(name) in paths.fold_case(names[one][-1])]
+            wanted = [
+                one for one in wanted if paths.fold_case(name) in paths.fold_case(names[one][-1])
+            ]
         elif depth:
             wanted = [one for one in wanted if not remote[one].is_folder]
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]

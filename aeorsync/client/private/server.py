@@ -330,7 +330,9 @@ class PrivateServer:
             except ForgedError as error:
                 flaw = error.message
         return _DecryptedVersion(
-            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""), [], flaw
+            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""),
+            [],
+            flaw,
         )
 
     def _decrypt_entry(
@@ -564,7 +566,9 @@ class PrivateServer:
         restricted_bits = parse_closed(one.mode) | (
             0 if one.exact_mode else modes.missing_read_bits(old_mode)
         )
-        mode = modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, restricted_bits)
+        mode = modes.restrict_mode(
+            modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, restricted_bits
+        )
         if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))

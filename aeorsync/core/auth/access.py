@@ -29,14 +29,14 @@ from itertools import chain, takewhile
 
 from blake3 import blake3
 
-from aeorsync.core.globs import Glob, escape, literal_prefix, is_literal_path
+from aeorsync.core.globs import Glob, escape, is_literal_path, literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
     enclosing_stores,
-    unicode_spellings,
-    split_store_path,
     private_store_path,
+    split_store_path,
     to_nfc,
+    unicode_spellings,
 )
 from aeorsync.errors import BadRequestError, NotFoundError
 
@@ -199,7 +199,9 @@ class Rules:
             return None
         earlier, nfc_root, nfc_path = self._rules_before(own), to_nfc(root), to_nfc(root + rest)
         for_inside = (one for one in earlier if one.matches(root + rest, nfc_path))
-        for_marker = (one for one in earlier if one.names_path(root) and one.matches(root, nfc_root))
+        for_marker = (
+            one for one in earlier if one.names_path(root) and one.matches(root, nfc_root)
+        )
         return next(chain(for_inside, for_marker), None)
 
     def _rules_before(self, rule: _Rule | None) -> list[_Rule]:
@@ -236,8 +238,12 @@ class Rules:
     def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Rules":
         """See `Access.with_private_folders`."""
         granted = {rule.target for rule in self.rules if rule.flags and rule.target}
-        roots = filter(has_store, (path for target in granted for path in unicode_spellings(target)))
-        opened = frozenset(root for root in roots if not self._has_explicit_store_rule(private_store_path(root)))
+        roots = filter(
+            has_store, (path for target in granted for path in unicode_spellings(target))
+        )
+        opened = frozenset(
+            root for root in roots if not self._has_explicit_store_rule(private_store_path(root))
+        )
         return Rules(self.rules, private_roots=opened) if opened else self
 
     def _has_explicit_store_rule(self, store: TreePath) -> bool:

@@ -159,10 +159,13 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     If neither the key nor its user has rules, the key allows everything for root and nothing for
     any other user.
 
-    ``user`` is the `UserRecord.rule_lists` of the key's user. Its first list holds the granted rules.
+    ``user`` is the `UserRecord.rule_lists` of the key's user. Its first list holds the granted
+    rules.
     """
     lists = [*user, record.rules, *record.bounds]
-    access = Access.from_rule_lists([(rule.glob, rule.permitted) for rule in rules] for rules in lists)
+    access = Access.from_rule_lists(
+        [(rule.glob, rule.permitted) for rule in rules] for rules in lists
+    )
     if record.user_id == ROOT:
         return access
     needs_user = record.leans_on_user or not record.is_limited

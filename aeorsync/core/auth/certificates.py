@@ -86,7 +86,9 @@ class CertificateAuthority:
             ]
         )
         draft = (
-            _certificate_builder(self._name, self._name, self._key.public_key(), _CA_VALID_FROM, _CA_VALID_UNTIL)
+            _certificate_builder(
+                self._name, self._name, self._key.public_key(), _CA_VALID_FROM, _CA_VALID_UNTIL
+            )
             .serial_number(1)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_make_key_usage(signs_certificates=True), critical=True)
@@ -113,7 +115,10 @@ class CertificateAuthority:
         """
         at = _clamped_epoch_seconds(now)
         return self._issue_certificate(
-            _derive_private_key(secret), Serial(node_id, max(at, revoked_until + 1), at), names, now
+            _derive_private_key(secret),
+            Serial(node_id, max(at, revoked_until + 1), at),
+            names,
+            now,
         )
 
     def renew(

@@ -19,7 +19,9 @@ from aeorsync.core.auth.code_words import WORDS
 from aeorsync.core.suggestions import closest_name
 from aeorsync.errors import BadRequestError
 
-_CODE_PATTERN: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*")
+_CODE_PATTERN: Final = re.compile(
+    r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*"
+)
 
 
 class InvitationCode(msgspec.Struct, frozen=True):

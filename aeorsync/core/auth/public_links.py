@@ -50,8 +50,8 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Digest of the secret in its address, in hex.
     secret_hash: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
     path: str  # the shared path, or the folder that receives uploads
-    # Creation time of the item at the path, in ms since the Unix epoch, or `NO_ITEM`. The value is 0
-    # for a folder without its own entry, such as the root.
+    # Creation time of the item at the path, in ms since the Unix epoch, or `NO_ITEM`. The value is
+    # 0 for a folder without its own entry, such as the root.
     thing_created: int
     title: str
     hand_in: bool = False  # whether this is an upload link, which shows no files

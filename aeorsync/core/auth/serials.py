@@ -28,7 +28,9 @@ class Serial(NamedTuple):
     signed: int  # when it was signed, in seconds since the Unix epoch
 
     def __int__(self) -> int:
-        return self.node_id << 2 * _TIME | (self.key_created & _MASK) << _TIME | (self.signed & _MASK)
+        return (
+            self.node_id << 2 * _TIME | (self.key_created & _MASK) << _TIME | (self.signed & _MASK)
+        )
 
     @classmethod
     def from_int(cls, number: int) -> "Serial":

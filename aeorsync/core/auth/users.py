@@ -94,7 +94,7 @@ def normalize_username(name: str) -> str:
     return unicodedata.normalize("NFKC", name).casefold()
 
 
-def duplicates(users: Iterable[UserRecord]) -> set[UUID]:
+def duplicate_user_ids(users: Iterable[UserRecord]) -> set[UUID]:
     """Return the ids of users whose name duplicates that of an older user.
 
     Duplicates arise when two nodes assign the same name concurrently.

@@ -125,7 +125,8 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     if size and not data:  # it cannot be read
         return False
     return not (
-        own_files.classify_file(name, lambda _: data[: own_files.HEAD_SIZE]) or _detect_key_kind(data)
+        own_files.classify_file(name, lambda _: data[: own_files.HEAD_SIZE])
+        or _detect_key_kind(data)
     )
 
 
@@ -213,7 +214,9 @@ def find_remote_own_data(
 def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
-    return own_files.SQLITE_HEADER if state is not None and state.size >= own_files.HEAD_SIZE else b""
+    return (
+        own_files.SQLITE_HEADER if state is not None and state.size >= own_files.HEAD_SIZE else b""
+    )
 
 
 def remote_problems(found: Mapping[str, str]) -> list[Problem]:

@@ -7,7 +7,7 @@ not compare them, and they are considered only where it finds both sides equal.
 from msgspec.structs import replace
 
 from aeorsync.core.modes import READ_BITS
-from aeorsync.core.reconcile import Base, Decision, Direction, Action
+from aeorsync.core.reconcile import Action, Base, Decision, Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.permissions import Permissions

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from aeorsync.core.deletions import is_deletion
 from aeorsync.core.reconcile import (
+    Action,
     Base,
     Decision,
     Direction,
-    SyncPolicy,
     KeepReason,
-    Action,
+    SyncPolicy,
     has_same_content,
     reconcile,
     reconcile_after_rollback,
@@ -86,7 +86,10 @@ class Planner:
     """
 
     def __init__(
-        self, policy: SyncPolicy, conflicted: Container[str] = (), not_to_upload: Container[str] = ()
+        self,
+        policy: SyncPolicy,
+        conflicted: Container[str] = (),
+        not_to_upload: Container[str] = (),
     ) -> None:
         self.skipped: set[str] = set()
         self._not_to_upload = not_to_upload

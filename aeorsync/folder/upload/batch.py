@@ -94,7 +94,8 @@ def build_request(
         match fingerprint.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(
-                    is_executable=True, closed=upload.restricted_bits(bits.get(upload.path, EXECUTABLE_MODE))
+                    is_executable=True,
+                    closed=upload.restricted_bits(bits.get(upload.path, EXECUTABLE_MODE)),
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:

@@ -262,7 +262,9 @@ def _put(
 # Versions that a base does not cover
 
 
-def _refuse_unseen(batch: Batch, old: VisibleVersions | None, base: Vector | None, path: TreePath) -> None:
+def _refuse_unseen(
+    batch: Batch, old: VisibleVersions | None, base: Vector | None, path: TreePath
+) -> None:
     """If ``refuses`` is set, reject a base that covers none of the visible versions."""
     if not batch.refuses or base is None or old is None:
         return

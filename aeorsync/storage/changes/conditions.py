@@ -60,7 +60,10 @@ def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
 
 
 def find_matching_version(
-    entry: Entry | None, old: VisibleVersions | None, base: Vector | None, says: Callable[[Version], bool]
+    entry: Entry | None,
+    old: VisibleVersions | None,
+    base: Vector | None,
+    says: Callable[[Version], bool],
 ) -> Version | None:
     """Return the existing version with the state that a client writes, or None.
 

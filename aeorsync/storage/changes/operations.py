@@ -17,7 +17,15 @@ from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
 from aeorsync.core.undeleting import series_start
-from aeorsync.core.versions import EMPTY_CONTENT_HASH, Content, Entry, Kind, Vector, Version, decode_entry
+from aeorsync.core.versions import (
+    EMPTY_CONTENT_HASH,
+    Content,
+    Entry,
+    Kind,
+    Vector,
+    Version,
+    decode_entry,
+)
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import identity
 from aeorsync.storage.changes.conditions import (

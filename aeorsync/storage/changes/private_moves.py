@@ -48,7 +48,9 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
     if is_leaf(draft.live(target)) or {*map(from_key, draft.inside(target))} - {ignore_file}:
         raise ConflictError(f"{target} exists, so the private folder {root} was not moved")
     old = draft.live(store)
-    operations.make_folder(draft, target, closed=0 if old is None else old.winner.restricted_read_bits)
+    operations.make_folder(
+        draft, target, closed=0 if old is None else old.winner.restricted_read_bits
+    )
     for name in dict.fromkeys(path[len(store) + 1 :].partition("/")[0] for path in inside):
         source, goal = TreePath(f"{store}/{name}"), TreePath(f"{target}/{name}")
         operations.rename(draft, source, goal, access=access, replaces=True)
@@ -131,7 +133,9 @@ def _as_marker(put: Put) -> Put:
     """Give a file the media type of a marker file; a synced folder does not send media types."""
     if not isinstance(put.state, FileState):
         return put
-    content_type = modes.restrict_read_bits(MARKER_TYPE, modes.restricted_read_bits(put.state.content_type))
+    content_type = modes.restrict_read_bits(
+        MARKER_TYPE, modes.restricted_read_bits(put.state.content_type)
+    )
     state = msgspec.structs.replace(put.state, content_type=content_type)
     return msgspec.structs.replace(put, state=state)
 

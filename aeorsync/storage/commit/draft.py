@@ -603,7 +603,9 @@ class ConflictMarks:
         self._above_new: set[bytes] = set()
         self._above_gone: set[bytes] = set()
 
-    def note(self, key: bytes, was: VisibleVersions | None, now: VisibleVersions, *, is_merged: bool) -> None:
+    def note(
+        self, key: bytes, was: VisibleVersions | None, now: VisibleVersions, *, is_merged: bool
+    ) -> None:
         """Check a path that the commit changes, and its ancestors where needed.
 
         ``is_merged`` means that the change came from a peer, which may not have seen this node's

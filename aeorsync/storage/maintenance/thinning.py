@@ -48,7 +48,9 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]
         if found:
             entry = view.entry(path_key)
             restored = [past.version.base == RESTORED_BASE for _, _, past in found[1:]]
-            restored.append(bool(entry and any(one.base == RESTORED_BASE for one in entry.versions)))
+            restored.append(
+                bool(entry and any(one.base == RESTORED_BASE for one in entry.versions))
+            )
             pairs = zip(found, restored, strict=True)
             yield path_key, [ReplacedVersion(*row, is_restored) for row, is_restored in pairs]
 

@@ -188,7 +188,9 @@ class Accounts:
 
         def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
             known = keys.all() if with_made else []
-            made = [one for key_id in key_ids for one in delegation.descendant_key_ids(known, key_id)]
+            made = [
+                one for key_id in key_ids for one in delegation.descendant_key_ids(known, key_id)
+            ]
             return self._revoke(keys, [*key_ids, *sorted(made)])
 
         return self._keys.commit(operation, by)
@@ -504,7 +506,9 @@ class LoginSessions:
         False for an unknown session, since its record may not have arrived on this node yet.
         """
         found = self.records.all(key_id.hex[:16])
-        return any(chain.is_revoked for name, chain in found if refresh_tokens.session_mark(name) == mark)
+        return any(
+            chain.is_revoked for name, chain in found if refresh_tokens.session_mark(name) == mark
+        )
 
 
 def _evict_oldest_sessions(

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.placement import PlacementMap, ContentNode, make_map, partition_of
+from aeorsync.core.placement import ContentNode, PlacementMap, make_map, partition_of
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
@@ -166,7 +166,11 @@ class Placement:
             return None
         path = from_key(key)
         rule = self._policies.at(path)
-        return Share(rule.copies, rule.zones, partition_of(path)) if rule.is_partially_replicated else None
+        return (
+            Share(rule.copies, rule.zones, partition_of(path))
+            if rule.is_partially_replicated
+            else None
+        )
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """See `ContentPlacement`."""
@@ -192,7 +196,10 @@ class Placement:
     def rules(self) -> dict[TreePath, Rule]:
         """Return the effective rule of each folder that has a policy."""
         table = self._policies.table
-        return {folder: (table.effective_policy(folder).copies, table.effective_policy(folder).zones) for folder in table.all}
+        return {
+            folder: (table.effective_policy(folder).copies, table.effective_policy(folder).zones)
+            for folder in table.all
+        }
 
     @property
     def nodes(self) -> AbstractSet[int]:

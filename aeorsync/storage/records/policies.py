@@ -31,7 +31,7 @@ from aeorsync.core.policies import (
     parse_zones,
     to_glob,
 )
-from aeorsync.core.protection import unicode_spellings, split_store_path, unicode_forms
+from aeorsync.core.protection import split_store_path, unicode_forms, unicode_spellings
 from aeorsync.core.write_rights import check_writer_policies
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
@@ -190,7 +190,9 @@ class Policies:
 
 def _table_of(view: View, policies: Collection[Policy]) -> PolicyTable:
     folders = {policy.folder for policy in policies} - {ROOT}
-    private = (one for one in folders if any(has_store(view, form) for form in unicode_spellings(one)))
+    private = (
+        one for one in folders if any(has_store(view, form) for form in unicode_spellings(one))
+    )
     return PolicyTable(policies, private)
 
 
@@ -209,7 +211,11 @@ def parse_policy(data: bytes) -> Policy:
     return Policy(
         folder=parse_folder(record.path),
         consistency=record.consistency,
-        conflicts=None if conflicts is None else "newest" if conflicts in NEWEST_ALIASES else "keep",
+        conflicts=None
+        if conflicts is None
+        else "newest"
+        if conflicts in NEWEST_ALIASES
+        else "keep",
         writers=record.writers,
         copies=None if record.copies is None else _known_copies(record.copies),
         zones=None if record.zones is None else parse_zones(record.zones),

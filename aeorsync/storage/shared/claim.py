@@ -34,7 +34,12 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, retains_writes
+from aeorsync.core.lost_bytes import (
+    StorageOwnership,
+    determine_ownership,
+    is_garbage,
+    retains_writes,
+)
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock

@@ -140,7 +140,11 @@ def losing_versions(repository: Repository, view: View, path: TreePath) -> Itera
     when = max(version.updated for version in entry.versions)
     for loser in visible_versions(entry).losers:
         if not loser.deleted and loser.kind != Kind.DIRECTORY:
-            end: End = "in conflict" if repository.policies.at(path).needs_manual_resolution else "given up"
+            end: End = (
+                "in conflict"
+                if repository.policies.at(path).needs_manual_resolution
+                else "given up"
+            )
             yield PastVersion(loser, when, end, arrival=Arrival(loser.updated))
 
 

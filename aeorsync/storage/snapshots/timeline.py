@@ -135,7 +135,11 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
     if version.updated > when_ms:  # it holds the state of an earlier version
         version = replace(version, stamp=make_stamp(one.written), base=b"")
     # The version was visible, so it must not rank as a new empty file, which loses to content.
-    return replace(version, base=EMPTY_CONTENT_HASH) if version.content.hash == EMPTY_CONTENT_HASH else version
+    return (
+        replace(version, base=EMPTY_CONTENT_HASH)
+        if version.content.hash == EMPTY_CONTENT_HASH
+        else version
+    )
 
 
 def _version_sort_key(one: PastVersion) -> tuple[int, int]:

@@ -123,7 +123,10 @@ def require_own_log(path: Path) -> None:
     with path.open("rb") as file:
         header = file.read(_NUMBER.stop)
     # A power failure during a checkpoint may tear the header, which the log then repairs.
-    if header.startswith(SQLITE_HEADER) and _marker(path, int.from_bytes(header[_NUMBER])) not in markers:
+    if (
+        header.startswith(SQLITE_HEADER)
+        and _marker(path, int.from_bytes(header[_NUMBER])) not in markers
+    ):
         raise CorruptError(
             f"{log} does not belong to the database beside it, as when a backup is unpacked over"
             " a folder that was in use; nothing was changed. Move the folder away, and put the"

@@ -163,7 +163,9 @@ class Child(msgspec.Struct, frozen=True):
     path: TreePath
     # Its entry; None for a folder that exists only because it has contents.
     entry: Entry | None = None
-    sight: VisibleVersions | None = None  # the visible versions of the entry; None without an entry
+    sight: VisibleVersions | None = (
+        None  # the visible versions of the entry; None without an entry
+    )
 
     @property
     def version(self) -> Version | None:

@@ -50,7 +50,9 @@ class Guest:
         greeting = {"message": base64.b64encode(ours.message).decode()}
         self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
         if self.hello.status_code == 200:
-            self.secret: SharedSecret = ours.derive_secret(base64.b64decode(self.hello.json()["message"]))
+            self.secret: SharedSecret = ours.derive_secret(
+                base64.b64decode(self.hello.json()["message"])
+            )
 
     def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
         sealed = base64.b64encode(self.secret.seal(said)).decode()

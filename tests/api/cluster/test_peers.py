@@ -275,7 +275,9 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
     call: Browser, member: FakeMember
 ) -> None:
     # A sync token cannot join, and does not count.
-    assert {join(call, token=call.here.mint(scope=SYNC_SCOPE)).status_code for _ in range(6)} == {403}
+    assert {join(call, token=call.here.mint(scope=SYNC_SCOPE)).status_code for _ in range(6)} == {
+        403
+    }
     reply = join(call, {"node_url": "http://c:1", "label": "C", "node_id": 99})
     told = reply.json()
     assert (reply.status_code, reply.headers["cache-control"]) == (200, "no-store")

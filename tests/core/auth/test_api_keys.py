@@ -169,7 +169,10 @@ def test_number_of_rules_is_limited() -> None:
 def test_rules_that_take_long_to_match_are_refused_and_stored_ones_stay(globs: list[str]) -> None:
     with pytest.raises(BadRequestError, match="too long to match"):
         read_rules([{glob: "-r--l---"} for glob in globs])
-    assert Access.from_rule_lists([[(glob, "-r--l---") for glob in globs]]).may("/team/x", Op.READ) is False
+    assert (
+        Access.from_rule_lists([[(glob, "-r--l---") for glob in globs]]).may("/team/x", Op.READ)
+        is False
+    )
 
 
 def test_a_hundred_typical_rules_are_within_the_match_cost_limit() -> None:

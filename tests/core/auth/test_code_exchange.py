@@ -26,7 +26,9 @@ def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -
     assert host.open(b"") is None
 
 
-@pytest.mark.parametrize("other", [InvitationCode(7, "river-lake"), InvitationCode(8, "river-lamp")])
+@pytest.mark.parametrize(
+    "other", [InvitationCode(7, "river-lake"), InvitationCode(8, "river-lamp")]
+)
 def test_decryption_fails_with_a_different_code(other: InvitationCode) -> None:
     host, guest = exchanged(CODE, other)
     assert host.open(guest.seal(b"x")) is None

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.auth.code_words import WORDS
-from aeorsync.core.auth.codes import InvitationCode, random_code_words, looks_like_code
+from aeorsync.core.auth.codes import InvitationCode, looks_like_code, random_code_words
 from aeorsync.errors import BadRequestError
 
 

@@ -90,7 +90,9 @@ def key(number: int, **changes: object) -> KeyRecord:
 
 def test_a_user_without_anything_cannot_grant_it_to_themselves() -> None:
     everything = (KeyRule("**", "crudlify"),)
-    child = delegation.inherit_parent_limits(key(2, user_id=ADA, rules=everything), key(1, user_id=ADA))
+    child = delegation.inherit_parent_limits(
+        key(2, user_id=ADA, rules=everything), key(1, user_id=ADA)
+    )
     assert access_of(child).is_nobody
     assert opened(child, (everything,))
     grandchild = delegation.inherit_parent_limits(key(3, user_id=ADA, rules=everything), child)

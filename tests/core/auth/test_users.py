@@ -65,9 +65,9 @@ def test_tags_are_kept_once_each() -> None:
 
 def test_older_user_keeps_a_duplicate_name() -> None:
     other = replace(ADA, user_id=UUID(int=2), username="ADA", created_at=2)
-    assert users.duplicates([other, ADA]) == {other.user_id}
+    assert users.duplicate_user_ids([other, ADA]) == {other.user_id}
     same_time = replace(other, created_at=1)
-    assert users.duplicates([same_time, ADA]) == {other.user_id}
+    assert users.duplicate_user_ids([same_time, ADA]) == {other.user_id}
 
 
 def test_suspension_wins_a_concurrent_change() -> None:

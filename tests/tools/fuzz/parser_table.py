@@ -603,7 +603,9 @@ def claims(data: bytes) -> object:
 
 
 VECTOR: Final = ((1, 2), (1 << 40, 7))
-PLACES: Final = positions.FeedPositions(SECRET, access.Access.from_rule_lists([[("/a/**", "-r--l---")]]))
+PLACES: Final = positions.FeedPositions(
+    SECRET, access.Access.from_rule_lists([[("/a/**", "-r--l---")]])
+)
 
 
 def cursor_or_refusal(found: object) -> Any:

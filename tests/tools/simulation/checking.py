@@ -117,7 +117,9 @@ def _check_conflicts(node: Node, sights: dict[bytes, VisibleVersions]) -> None:
     lives = sorted(key for key, sight in sights.items() if sight.is_live)
     policies = node.repository.policies.table
     lost = (key for key, sight in sights.items() if sight.losers)
-    expected = {key for key in lost if policies.effective_policy(from_key(key)).needs_manual_resolution}
+    expected = {
+        key for key in lost if policies.effective_policy(from_key(key)).needs_manual_resolution
+    }
     for key in lives:
         is_file = sights[key].winner.kind != Kind.DIRECTORY and not is_system_key(key)
         if is_file and any(other.startswith(key + b"\0") for other in lives):

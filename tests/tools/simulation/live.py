@@ -118,7 +118,9 @@ class Live:
 
     def _token(self) -> str:
         now = self.node.clock.now_ms() // 1000
-        return tokens.mint(KEY, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC_SCOPE)
+        return tokens.mint(
+            KEY, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC_SCOPE
+        )
 
     def _dial(self, at: str, mint: TokenFactory | None) -> PeerClient:
         return PeerClient(Connection(at, mint, Way(self._network, at)))
