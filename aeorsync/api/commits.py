@@ -45,9 +45,9 @@ from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
-from aeorsync.core.kept_answers import Answer, ResponseKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
+from aeorsync.core.stored_responses import Answer, ResponseKey
 from aeorsync.core.versions import Content, Kind, Vector, clamp_mtime
 from aeorsync.errors import (
     UNREADABLE,

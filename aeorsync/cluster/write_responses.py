@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import quote
 
-from aeorsync.core.kept_answers import Answer
+from aeorsync.core.stored_responses import Answer
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.remote.messages import Request
 from aeorsync.remote.peer import PeerClient

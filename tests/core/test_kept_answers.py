@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.kept_answers import NONCE_SIZE, RETENTION_MS, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, RETENTION_MS, Answer, ResponseKey
 
 NOW = 1_700_000_000
 PLACE = ResponseKey.derive(bytes(16), "id")

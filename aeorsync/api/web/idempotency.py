@@ -25,7 +25,7 @@ from starlette.types import Scope
 
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.write_responses import query_peers_for_response
-from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse

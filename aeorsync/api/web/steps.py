@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from aeorsync.api.web.endpoint import Call
-from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import StoredResponse

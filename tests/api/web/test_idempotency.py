@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.api.web import endpoint
 from aeorsync.api.web.idempotency import IdempotentRequest
-from aeorsync.core.kept_answers import RETENTION_MS
+from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import REPEAT_HEADER
 from tests.api.asking import problem, put
