@@ -15,7 +15,7 @@ and existing files are treated as new.
 discards only the version that the copy names, so the lookup condition is sufficient for conflict
 copies. A file that is missing on a server is deleted locally only if the server knows of the
 deletion (`folder.observe.unseen`). Between nodes, `core.replication.deleted_elsewhere` decides for
-versions and `core.lost_bytes` for file content.
+versions and `core.storage_ownership` for file content.
 """
 
 

@@ -2,7 +2,12 @@
 
 import pytest
 
-from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, is_lost
+from aeorsync.core.storage_ownership import (
+    StorageOwnership,
+    determine_ownership,
+    is_garbage,
+    is_lost,
+)
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ The collection waits for older views to close. If an older view stays open, noth
 
 If a tree or manifest is damaged, or a snapshot's tree is incomplete on this node, the chunks that
 it references are unknown. In that case nothing is swept, and the report gives the reason. The same
-applies if a copy of the store uses the same storage location (`core.lost_bytes`).
+applies if a copy of the store uses the same storage location (`core.storage_ownership`).
 """
 
 import threading

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_lost
+from aeorsync.core.storage_ownership import StorageOwnership, is_garbage, is_lost
 from aeorsync.errors import AeorError, FullError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger

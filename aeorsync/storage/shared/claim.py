@@ -6,7 +6,7 @@ other processes would not find its uploads.
 A *mark* ``node/ID-NUMBER`` identifies a point in the database's history. The database writes one
 every hour. A copy of the database, such as one made for a restore drill, knows only the marks that
 predate the copy. When the copy finds an unknown mark, it stops deleting from the bucket
-(`core.lost_bytes`). A mark is written in three steps:
+(`core.storage_ownership`). A mark is written in three steps:
 
     1. the number is inserted into the table ``marks``
     2. the object is written, then the row is updated to record that
@@ -34,7 +34,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import (
+from aeorsync.core.storage_ownership import (
     StorageOwnership,
     determine_ownership,
     is_garbage,

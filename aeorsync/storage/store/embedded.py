@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from aeorsync.core.lost_bytes import is_garbage, is_lost
+from aeorsync.core.storage_ownership import is_garbage, is_lost
 from aeorsync.errors import CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store import origin

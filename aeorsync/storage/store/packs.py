@@ -26,7 +26,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import StorageOwnership
+from aeorsync.core.storage_ownership import StorageOwnership
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import start_writing, sync_file, sync_folder

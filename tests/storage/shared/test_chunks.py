@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.lost_bytes import StorageOwnership as Whose
+from aeorsync.core.storage_ownership import StorageOwnership as Whose
 from aeorsync.errors import FullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
