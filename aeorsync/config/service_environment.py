@@ -19,7 +19,7 @@ _PROXIES: Final = ("http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL
 _PROXY_EXCEPTIONS: Final = ("no_proxy", "NO_PROXY")
 _CERTIFICATES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "AEORSYNC_CLUSTER_CA")
 _HEADER: Final = "# Environment of the aeorsync service."
-"""`core.own_files` recognizes the file by this line, so that it is never uploaded."""
+"""`core.internal_files` recognizes the file by this line, so that it is never uploaded."""
 
 
 def file_path() -> Path:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from aeorsync.core import own_files
+from aeorsync.core import internal_files
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.core.own_files import InternalFileKind
+from aeorsync.core.internal_files import InternalFileKind
 
 KEY = SigningKey(bytes(range(32)))
 ROOT_KEY = b"aeor_k_660e8400e29b41d4_" + b"0a" * 32 + b"\n"
@@ -23,7 +23,7 @@ def unread(name):
 
 
 def folder(files):
-    return own_files.classify_folder(files, files.__getitem__)
+    return internal_files.classify_folder(files, files.__getitem__)
 
 
 DATA_FOLDERS = {
@@ -44,7 +44,7 @@ def test_data_folder_is_recognized_in_every_state(files):
 
 def test_a_ledger_is_known_by_names_alone():
     names = ["ledger.sqlite3", "ledger.sqlite3.lock", "note.json", "running"]
-    assert own_files.classify_folder(names, unread) is InternalFileKind.LEDGER
+    assert internal_files.classify_folder(names, unread) is InternalFileKind.LEDGER
 
 
 def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
@@ -56,9 +56,9 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
 
 
 def test_files_in_user_folders_are_not_read():
-    assert own_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
-    assert own_files.classify_folder(set(), unread) is None
-    assert own_files.classify_file("notes.txt", unread) is None
+    assert internal_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
+    assert internal_files.classify_folder(set(), unread) is None
+    assert internal_files.classify_file("notes.txt", unread) is None
 
 
 def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
@@ -90,11 +90,11 @@ def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
     ],
 )
 def test_a_single_file_is_known_by_name_and_content(name, content, what):
-    assert own_files.classify_file(name, lambda _: content) == what
+    assert internal_files.classify_file(name, lambda _: content) == what
 
 
 def test_an_identity_file_is_known_under_every_name_and_another_programs_key_is_not_ours():
     identity = b'{\n  "signing_key": "%s",\n  "root_key": {' % KEY.to_text().encode()
-    assert own_files.classify_content(identity) is InternalFileKind.IDENTITY
-    assert own_files.classify_content(KEY.to_file().encode()) is InternalFileKind.IDENTITY
-    assert own_files.classify_content(KEY.to_text().encode() + b"\n") is None
+    assert internal_files.classify_content(identity) is InternalFileKind.IDENTITY
+    assert internal_files.classify_content(KEY.to_file().encode()) is InternalFileKind.IDENTITY
+    assert internal_files.classify_content(KEY.to_text().encode() + b"\n") is None

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core import own_files
+from aeorsync.core import internal_files
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import ProblemReason
@@ -249,7 +249,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
     shutil.copytree(data, a.path / "data.aeorsync")
     with monkeypatch.context() as older:
         older.setattr(Scan, "_is_own", lambda *_: False)
-        older.setattr(own_files, "classify_content", lambda _: None)
+        older.setattr(internal_files, "classify_content", lambda _: None)
         older.setattr(exclusions, "find_remote_own_data", lambda *_, **__: {})
         sync(a, b)
     a.make("data/other")

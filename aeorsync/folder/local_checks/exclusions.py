@@ -6,7 +6,7 @@
     another file system                      the scan                      the folder is forgotten
     a directory replaced by an outside link  the scan                      it is a directory again
     a private folder                         the scan (`private_folders`)  it is no longer private
-    aeorsync's own data and state            the scan (`core.own_files`)   the folder is forgotten
+    aeorsync's own data and state            the scan (`core.internal_files`)   the folder is forgotten
     a file that contains a key               the scan, or the upload       the key is removed
 
 A disk may be unmounted later. Its mount point is then an empty directory, although nobody deleted
@@ -21,9 +21,9 @@ from functools import partial
 from typing import Final
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.core import own_files
+from aeorsync.core import internal_files
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.own_files import InternalFileKind
+from aeorsync.core.internal_files import InternalFileKind
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SUFFIX
 from aeorsync.core.versions import Kind
@@ -121,20 +121,20 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
             return (
                 folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER_FINGERPRINT
             )
-        data = folder.read_first_bytes(name, own_files.MAX_LOG_SEARCH_BYTES)
+        data = folder.read_first_bytes(name, internal_files.MAX_LOG_SEARCH_BYTES)
     if size and not data:  # it cannot be read
         return False
     return not (
-        own_files.classify_file(name, lambda _: data[: own_files.HEAD_SIZE])
+        internal_files.classify_file(name, lambda _: data[: internal_files.HEAD_SIZE])
         or _detect_key_kind(data)
     )
 
 
 def _detect_key_kind(data: bytes) -> InternalFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
-    if own_files.has_printed_root_key(data):
+    if internal_files.has_printed_root_key(data):
         return InternalFileKind.IDENTITY
-    return own_files.classify_content(data[: own_files.HEAD_SIZE])
+    return internal_files.classify_content(data[: internal_files.HEAD_SIZE])
 
 
 def record(ledger: Ledger, found: Mapping[str, str]) -> None:
@@ -197,11 +197,11 @@ def find_remote_own_data(
         if local.parent(folder) in within:
             within.add(folder)
             continue
-        paths = {name: local.join(folder, name) for name in own_files.EXAMINED_NAMES}
+        paths = {name: local.join(folder, name) for name in internal_files.EXAMINED_NAMES}
         change_of = pending.get if is_all else ledger.pending_at
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
         own = (
-            own_files.classify_folder(rows, partial(_presumed_header, rows))
+            internal_files.classify_folder(rows, partial(_presumed_header, rows))
             if len(rows) > 1
             else None
         )
@@ -215,7 +215,9 @@ def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
     return (
-        own_files.SQLITE_HEADER if state is not None and state.size >= own_files.HEAD_SIZE else b""
+        internal_files.SQLITE_HEADER
+        if state is not None and state.size >= internal_files.HEAD_SIZE
+        else b""
     )
 
 

@@ -36,7 +36,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core import own_files
+from aeorsync.core import internal_files
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder import transfers
@@ -265,7 +265,7 @@ class Scan:
         for at in range(0, len(names), listing.SLICE):
             some = set(names[at : at + listing.SLICE])
             try:
-                if not own_files.TRIGGER_NAMES.isdisjoint(some) and self._is_own(frame):
+                if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._is_own(frame):
                     return
                 found = listing.read_named(frame.folder.handle, some)
             except OSError as error:
@@ -292,7 +292,9 @@ class Scan:
         except OSError as error:
             self.report_os_error(folder.path, error)
             return
-        if not own_files.TRIGGER_NAMES.isdisjoint(found.others) and self._is_own(frame, found):
+        if not internal_files.TRIGGER_NAMES.isdisjoint(found.others) and self._is_own(
+            frame, found
+        ):
             return
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
@@ -322,16 +324,16 @@ class Scan:
         names = {*found.folders, *found.others}
 
         def head(name: str) -> bytes:
-            return folder.read_first_bytes(name, own_files.HEAD_SIZE)
+            return folder.read_first_bytes(name, internal_files.HEAD_SIZE)
 
-        whole = own_files.classify_folder(names, head)
+        whole = internal_files.classify_folder(names, head)
         if whole is not None:
             included = {name for name in names if not frame.rules.ignores(name, is_folder=False)}
             paths = [folder.path] if folder.path else included  # the top cannot be left out itself
             self.exclusions.update(dict.fromkeys(paths, whole.value))
             return True
-        for name in own_files.TRIGGER_NAMES.intersection(found.others):
-            own = own_files.classify_file(name, head)
+        for name in internal_files.TRIGGER_NAMES.intersection(found.others):
+            own = internal_files.classify_file(name, head)
             if own is not None and not frame.rules.ignores(name, is_folder=False):
                 self.exclusions[local.join(folder.path, name)] = own.value
         return False

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core import own_files, paths
+from aeorsync.core import internal_files, paths
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
@@ -172,7 +172,7 @@ def _is_named(key: bytes) -> bool:
 
 
 def _is_key(path: TreePath, text: bytes) -> bool:
-    return own_files.classify_file(paths.name(path), lambda _: text) is not None
+    return internal_files.classify_file(paths.name(path), lambda _: text) is not None
 
 
 def _data_folder(view: View, path: TreePath) -> TreePath | None:

@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.own_files import SQLITE_HEADER
+from aeorsync.core.internal_files import SQLITE_HEADER
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk.durable import sync_folder

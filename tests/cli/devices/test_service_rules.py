@@ -14,7 +14,7 @@ from aeorsync.cli.sync.folder_status import ClientState, FolderStatus
 from aeorsync.config import service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
-from aeorsync.core import own_files
+from aeorsync.core import internal_files
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import StatusRecord
@@ -119,10 +119,10 @@ def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
     save({"https_proxy": "http://ada:s3cret@proxy"})
     file = service_environment.file_path()
     assert (
-        own_files.classify_file(file.name, lambda _: file.read_bytes())
-        is own_files.InternalFileKind.LOGIN
+        internal_files.classify_file(file.name, lambda _: file.read_bytes())
+        is internal_files.InternalFileKind.LOGIN
     )
-    assert own_files.classify_file(file.name, lambda _: b"MINE=1\n") is None
+    assert internal_files.classify_file(file.name, lambda _: b"MINE=1\n") is None
 
 
 def test_a_new_cron_line_replaces_earlier_ones_of_the_service(tmp_path: Path) -> None:

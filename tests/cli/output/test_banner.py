@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cli.output import banner
-from aeorsync.core.own_files import has_printed_root_key
+from aeorsync.core.internal_files import has_printed_root_key
 from aeorsync.folder.disk import identity
 from aeorsync.server.node import ReadyInfo
 
