@@ -18,7 +18,7 @@ each byte grows with what may follow a star, so globs that anybody may state hav
 (`check_match_cost`). Those that are stored already stay valid.
 
 A link replicates the paths that match a glob of its first list and none of its second. The
-second list also matches the other Unicode form of a name (`core.protection`).
+second list also matches the other Unicode form of a name (`core.equivalent_paths`).
 """
 
 import re
@@ -31,7 +31,7 @@ from typing import Protocol
 import msgspec
 import re2  # type: ignore[import-untyped]  # ships no types; `_Pattern` is what we use
 
-from aeorsync.core.protection import to_nfc
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.start_times import start_time_from_excludes
 from aeorsync.errors import BadRequestError
 

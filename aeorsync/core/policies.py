@@ -14,7 +14,7 @@ be writable by one node only while `/photos/inbox` is writable by all, and neith
 `conflicts`.
 
 A policy applies to both Unicode forms of its folder's name. The policy of a private folder also
-applies to its store (`core.protection`).
+applies to its store (`core.equivalent_paths`).
 """
 
 import re
@@ -24,11 +24,11 @@ from typing import Final, Literal
 
 import msgspec
 
+from aeorsync.core.equivalent_paths import private_store_path, to_nfc
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, TreePath, parent, parse
-from aeorsync.core.protection import private_store_path, to_nfc
 from aeorsync.errors import BadRequestError
 
 Conflicts = Literal["keep", "newest"]

@@ -20,10 +20,10 @@ from collections.abc import Callable, Iterable
 from itertools import chain
 from typing import Final, TypeAlias
 
+from aeorsync.core.equivalent_paths import unicode_forms
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.policies import PolicyTable
-from aeorsync.core.protection import unicode_forms
 from aeorsync.errors import BadRequestError
 
 Filters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]

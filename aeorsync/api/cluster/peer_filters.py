@@ -1,8 +1,8 @@
 """Extends the filters of a peer connection with the paths where their data is stored.
 
 Those paths are the store of a private folder and other Unicode forms of a name
-(`core.protection`). They are written into the filters because the peer also applies the filters,
-and may run an older version.
+(`core.equivalent_paths`). They are written into the filters because the peer also applies the
+filters, and may run an older version.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,8 +10,8 @@ from typing import TypeVar
 
 import msgspec
 
+from aeorsync.core.equivalent_paths import private_store_path, unicode_spellings
 from aeorsync.core.globs import escape, is_literal_path, literal_prefix
-from aeorsync.core.protection import private_store_path, unicode_spellings
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
 from aeorsync.storage.tree.views import View

@@ -14,10 +14,10 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.settings import TargetNode
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.globs import literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, fold_case, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
-from aeorsync.core.protection import to_nfc
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 

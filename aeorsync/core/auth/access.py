@@ -17,7 +17,7 @@ Several rule lists may apply to one caller: those of the user, of the key, and o
 created it. All lists must allow an operation.
 
 A rule matches both Unicode forms of a name. A rule for a private folder also applies to its store,
-unless a rule names the store itself (`core.protection`).
+unless a rule names the store itself (`core.equivalent_paths`).
 """
 
 import re
@@ -29,15 +29,15 @@ from itertools import chain, takewhile
 
 from blake3 import blake3
 
-from aeorsync.core.globs import Glob, escape, is_literal_path, literal_prefix
-from aeorsync.core.paths import ROOT, TreePath, is_inside
-from aeorsync.core.protection import (
+from aeorsync.core.equivalent_paths import (
     enclosing_stores,
     private_store_path,
     split_store_path,
     to_nfc,
     unicode_spellings,
 )
+from aeorsync.core.globs import Glob, escape, is_literal_path, literal_prefix
+from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.errors import BadRequestError, NotFoundError
 
 LETTERS = "crudlify"

@@ -1,4 +1,4 @@
-"""Moves the store of a private folder when its marker file is moved (`core.protection`).
+"""Moves the store of a private folder when its marker file is moved (`core.equivalent_paths`).
 
 A client that syncs a folder above a private one gets the marker file, but not the ciphertext.
 When its user renames a parent directory, the client deletes the marker file and writes it under
@@ -15,9 +15,9 @@ import msgspec
 
 from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.equivalent_paths import private_store_path
 from aeorsync.core.paths import TreePath, ancestors, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_marker_type
-from aeorsync.core.protection import private_store_path
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
 from aeorsync.storage.changes.batch import Batch, Outcome, Put, error_path

@@ -21,8 +21,8 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
+from aeorsync.core.equivalent_paths import KDF_KEY_ENDING
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.protection import KDF_KEY_ENDING
 from aeorsync.core.replication.knowledge import Knowledge, is_within, merge_knowledge
 from aeorsync.core.versions import Dot
 from aeorsync.errors import AeorError, StaleError, UnavailableError

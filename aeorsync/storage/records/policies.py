@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.core.equivalent_paths import split_store_path, unicode_forms, unicode_spellings
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, ancestors, join, name
@@ -31,7 +32,6 @@ from aeorsync.core.policies import (
     parse_zones,
     to_glob,
 )
-from aeorsync.core.protection import split_store_path, unicode_forms, unicode_spellings
 from aeorsync.core.write_rights import check_writer_policies
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger

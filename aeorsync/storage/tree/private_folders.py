@@ -8,9 +8,9 @@ the path of its marker file (`core.private.layout`).
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
 
+from aeorsync.core.equivalent_paths import private_store_path, split_store_path
 from aeorsync.core.paths import TreePath, ancestors, name, to_key
 from aeorsync.core.private.layout import KDF, SUFFIX, is_marker_type
-from aeorsync.core.protection import private_store_path, split_store_path
 from aeorsync.core.versions import Version
 from aeorsync.errors import ConflictError
 from aeorsync.storage.tree.views import View
