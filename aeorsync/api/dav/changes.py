@@ -39,7 +39,7 @@ from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import (
     BadRequestError,

@@ -27,7 +27,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
 from aeorsync.core.paths import TreePath
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import BadRequestError, FullError, LockedError, PreconditionError
 from aeorsync.runtime.bridge import await_result, run

@@ -22,7 +22,7 @@ from aeorsync.api.dav.resources import Resource, format_href, tag
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.core.restored import effective_mtime_s
+from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.dates import print_date
 from aeorsync.wire.limits import KIB

@@ -13,8 +13,8 @@ Clients differ in Unicode normalization: ``é`` is one code point for some and t
 name therefore also matches an existing name in the other form.
 
 The date of a file is its modification time rather than its upload time, unless it was restored
-(`core.restored`). Its ETag is derived from its content, so that a new date or permission bit does
-not look like a content change.
+(`core.restore_marker`). Its ETag is derived from its content, so that a new date or permission bit
+does not look like a content change.
 """
 
 import unicodedata
@@ -32,7 +32,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, join, parent, to_key
-from aeorsync.core.restored import effective_mtime_s
+from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.storage.tree.views import Child, View

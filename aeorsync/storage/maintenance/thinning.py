@@ -13,7 +13,7 @@ from itertools import groupby, islice
 from typing import Final, NamedTuple
 
 from aeorsync.core.paths import from_key
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.thinning import Span, removable_versions
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.storage.commit.given_up import PastVersion

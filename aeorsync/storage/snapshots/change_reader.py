@@ -31,7 +31,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry

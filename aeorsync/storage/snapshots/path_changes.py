@@ -11,7 +11,7 @@ from aeorsync.core.hlc import MAX_STAMP, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder

@@ -20,7 +20,7 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, parent, to_key
-from aeorsync.core.restored import RESTORED_BASE
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
@@ -207,7 +207,7 @@ def _apply_plan(
 
 
 def restored_base(entry: Entry | None, versions: Sequence[Version]) -> bytes:
-    """Return the base of versions that are restored over an entry; see `core.restored`."""
+    """Return the base of versions that are restored over an entry; see `core.restore_marker`."""
     if entry is None or len(versions) > 1 or versions[0].kind != Kind.FILE:
         return b""
     is_other = visible_versions(entry).winner.content.hash != versions[0].content.hash
