@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.scratch_names import is_in_trash, is_temporary, is_temporary_for
+from aeorsync.core.temporary_names import is_in_trash, is_temporary, is_temporary_for
 
 
 @pytest.mark.parametrize(

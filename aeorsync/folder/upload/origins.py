@@ -14,7 +14,7 @@ The server decides the consequences for public links and history (`storage.chang
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
-from aeorsync.core import scratch_names
+from aeorsync.core import temporary_names
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.directory_ids import UNKNOWN, is_comparable, stored_directory_id
@@ -82,7 +82,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     renamed = {
         source.path
         for path, source in moved.items()
-        if not scratch_names.is_move_to_temporary(source.path, path)
+        if not temporary_names.is_move_to_temporary(source.path, path)
     }
     directories, ids = _find_directory_origins(root, ledger, plan, renamed)
     sources: dict[str, MoveSource | None] = {**directories, **moved}
@@ -95,7 +95,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
         if is_new or _was_renamed_earlier(ledger, upload, upload.synced):
             source = moved.get(upload.path)
             # The server would take a move from a temporary name for a save of the old file.
-            if source is None or scratch_names.is_temporary_for(source.path, upload.path):
+            if source is None or temporary_names.is_temporary_for(source.path, upload.path):
                 sources[upload.path] = None
     return Origins(sources, ids)
 
@@ -166,7 +166,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
     return fingerprint.inode != upload.fingerprint.inode and any(
         path != upload.path
         and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
-        and not scratch_names.is_move_to_temporary(upload.path, path)
+        and not temporary_names.is_move_to_temporary(upload.path, path)
         for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
     )
 

@@ -14,14 +14,14 @@ millisecond.
     an entry is created there                                 new
 
 The steps count as a save only if one API key performs them within `SAVING_MS`. All of this is read
-from the tree, so it also works across nodes and restarts. `core.scratch_names` recognizes
+from the tree, so it also works across nodes and restarts. `core.temporary_names` recognizes
 temporary names.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-from aeorsync.core import scratch_names
+from aeorsync.core import temporary_names
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -48,7 +48,7 @@ def set_aside_file(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key has just moved to a temporary name."""
     gone = _just_removed(draft, path)
     move = None if gone is None else move_records.moved_to(draft, path)
-    return gone if move and scratch_names.is_move_to_temporary(path, move.target) else None
+    return gone if move and temporary_names.is_move_to_temporary(path, move.target) else None
 
 
 def saved_file(
@@ -58,7 +58,7 @@ def saved_file(
     there = _last(draft, target)
     if there is None or not version.kind == there.kind == Kind.FILE:
         return None
-    is_temporary = scratch_names.is_temporary_for(source, target)
+    is_temporary = temporary_names.is_temporary_for(source, target)
     if not there.deleted:
         return there if is_temporary else None
     if not is_temporary or _just_removed(draft, target) is None:
@@ -66,7 +66,7 @@ def saved_file(
     move = move_records.moved_to(draft, target)
     if move is None:
         return there if version.created <= there.updated else None
-    is_aside = scratch_names.is_move_to_temporary(target, move.target)
+    is_aside = temporary_names.is_move_to_temporary(target, move.target)
     return there if is_aside and move.target != source else None
 
 

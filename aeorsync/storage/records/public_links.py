@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core import paths, scratch_names
+from aeorsync.core import paths, temporary_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import NO_ITEM, PublicLink, digest
@@ -194,9 +194,9 @@ def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> 
 def _is_followed(move: Move) -> bool:
     """Whether a move is a rename, and neither a deletion nor a step of a save."""
     source, target = move.source, move.target
-    if move.is_save or (move.is_file and scratch_names.is_move_to_temporary(source, target)):
+    if move.is_save or (move.is_file and temporary_names.is_move_to_temporary(source, target)):
         return False
-    return scratch_names.is_in_trash(source) or not scratch_names.is_in_trash(target)
+    return temporary_names.is_in_trash(source) or not temporary_names.is_in_trash(target)
 
 
 def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
@@ -237,7 +237,7 @@ def is_withheld(view: View, shared: str, path: TreePath, version: Version | None
     """
     is_directory = version is None or version.kind == Kind.DIRECTORY
     below = path.removeprefix(shared) + "/" * is_directory
-    return scratch_names.is_in_trash(below) or is_private_part(view, path, version)
+    return temporary_names.is_in_trash(below) or is_private_part(view, path, version)
 
 
 def is_shared_item(link: PublicLink, sight: VisibleVersions | None) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
-from aeorsync.core import scratch_names
+from aeorsync.core import temporary_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, to_key
@@ -115,7 +115,7 @@ def _with_moves_out(
             move is not None
             and abs(move.when_ms - deletion.when) <= PAUSE_MS
             and not is_inside(move.target, directory)
-            and not scratch_names.is_in_trash(move.target)
+            and not temporary_names.is_in_trash(move.target)
             and access.may(move.target, Op.READ)
         )
 

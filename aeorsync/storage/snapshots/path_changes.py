@@ -6,7 +6,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from aeorsync.core import dots, scratch_names
+from aeorsync.core import dots, temporary_names
 from aeorsync.core.hlc import MAX_STAMP, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
@@ -184,7 +184,7 @@ def change_of(
 def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
     """Return the deletion that a tombstone records, or None for an editor's temporary file."""
     when = version.updated
-    if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
+    if when - since < SAVING_MS and temporary_names.is_temporary(from_key(key)):
         return None
     author, content = dots.author_mark(version.n), fingerprint(version)
     return FileChange(
