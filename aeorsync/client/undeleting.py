@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from aeorsync.client.model import DIRECTORY, Entry, Trashed
-from aeorsync.core.undeleting import series_start
+from aeorsync.core.deletion_series import series_start
 
 
 def deleted_together(

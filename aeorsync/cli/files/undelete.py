@@ -27,8 +27,8 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Trashed, Undeleted
 from aeorsync.client.undeleting import deleted_together
+from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.undeleting import MAX_GAP_MS
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.redact import printable

@@ -15,10 +15,10 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Copied, Undeleted
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below, has_access_rules
 from aeorsync.config.settings import Exit
+from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
 from aeorsync.core.private.layout import KDF, MARKER_CONTENT, MARKER_TYPE, SUFFIX
-from aeorsync.core.undeleting import MAX_GAP_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 

@@ -46,8 +46,8 @@ from aeorsync.client.private.writing import (
     deepest_first,
 )
 from aeorsync.client.undeleting import deleted_together
+from aeorsync.core.deletion_series import MAX_GAP_MS  # noqa: F401  # released under this path
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.undeleting import MAX_GAP_MS  # noqa: F401  # released under this path
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,

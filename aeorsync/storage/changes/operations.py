@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from aeorsync.core import modes
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
+from aeorsync.core.deletion_series import series_start
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
-from aeorsync.core.undeleting import series_start
 from aeorsync.core.versions import (
     EMPTY_CONTENT_HASH,
     Content,
@@ -551,8 +551,8 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
 def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     """Return the latest deletion at and below a path, with folders before their contents.
 
-    `core.undeleting` defines which deletions count as one. Earlier deletions in the folder are not
-    included.
+    `core.deletion_series` defines which deletions count as one. Earlier deletions in the folder
+    are not included.
 
     If the folder has been recreated since, its tombstone no longer exists. The last deletion in
     the folder before the new folder's creation time is then used. A restored folder keeps its
