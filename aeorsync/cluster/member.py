@@ -60,7 +60,7 @@ from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.core.write_rights import EVERYTHING
+from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 from aeorsync.remote.connection import TokenFactory
 from aeorsync.remote.peer import PeerClient

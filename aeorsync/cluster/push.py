@@ -62,7 +62,7 @@ from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, format_cursor, parse_cursor
 from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import (
     UNREADABLE,
     BadRequestError,

@@ -6,7 +6,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import NOTHING, writable_filter
+from aeorsync.core.write_permissions import NOTHING, writable_filter
 
 COMPOSED, DECOMPOSED = "/J\u00fcrgen/B\u00fcro", "/Ju\u0308rgen/Bu\u0308ro"
 MIXED = "/J\u00fcrgen/Bu\u0308ro"

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import (
+from aeorsync.core.write_permissions import (
     EVERYTHING,
     NOTHING,
     check_writer_policies,

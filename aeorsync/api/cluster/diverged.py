@@ -21,7 +21,7 @@ from aeorsync.cluster.feed import is_wanted
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Version, decode_entry
-from aeorsync.core.write_rights import EVERYTHING
+from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.wire.sync import Held, SeenReply
 

@@ -55,7 +55,7 @@ from aeorsync.core.paths import to_key
 from aeorsync.core.policies import DEFAULT_POLICY, PathPolicy
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Dot, Entry, Vector, Version, covers
-from aeorsync.core.write_rights import EVERYTHING
+from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import (
     AeorError,
     BadRequestError,

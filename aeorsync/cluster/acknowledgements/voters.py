@@ -26,7 +26,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_enough
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING

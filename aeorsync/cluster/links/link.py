@@ -26,7 +26,7 @@ from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import LinkEvent, LinkState
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge

@@ -20,7 +20,7 @@ from aeorsync.core.globs import Filter, Globs, validate_peer_globs
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.start_times import parse_start, to_glob
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import TEXT, Notes, msgpack_encoding

@@ -14,7 +14,8 @@ A cursor carries a fingerprint of the filters that applied. If the filters chang
 becomes invalid, so a node with wider filters also receives what was hidden before. Every node
 receives the system namespace, except for snapshots and forks (`cluster.feed.is_wanted`).
 
-`WriteRights` narrows the scope further, to the paths that nodes may write (`core.write_rights`):
+`WriteRights` narrows the scope further, to the paths that nodes may write
+(`core.write_permissions`):
 
     this node pulls from a peer     it accepts the paths of the link that the peer may write
     a peer pulls from this node     it receives the paths of the link that this node may write
@@ -40,7 +41,7 @@ from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Filter
 from aeorsync.core.policies import PolicyTable
-from aeorsync.core.write_rights import (
+from aeorsync.core.write_permissions import (
     EVERYTHING,
     NOTHING,
     Filters,

@@ -33,7 +33,7 @@ from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
-from aeorsync.core.write_rights import EVERYTHING
+from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, QuorumError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger

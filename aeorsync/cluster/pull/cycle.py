@@ -32,7 +32,7 @@ from aeorsync.cluster.pull.plan import (
     without_failed,
 )
 from aeorsync.core.globs import Filter
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge

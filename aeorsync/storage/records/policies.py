@@ -32,7 +32,7 @@ from aeorsync.core.policies import (
     parse_zones,
     to_glob,
 )
-from aeorsync.core.write_rights import check_writer_policies
+from aeorsync.core.write_permissions import check_writer_policies
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft

@@ -9,7 +9,7 @@ from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope, WriteRights
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import Filters
+from aeorsync.core.write_permissions import Filters
 from aeorsync.storage.records.roles import Role
 from aeorsync.wire.limits import MAX_FILTERS
 

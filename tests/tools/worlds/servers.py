@@ -21,7 +21,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
-from aeorsync.core.write_rights import EVERYTHING
+from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
