@@ -39,7 +39,7 @@ from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_pee
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
-from aeorsync.core.auth.authorities import get_cluster_ca
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import parse_fingerprint
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (

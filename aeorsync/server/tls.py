@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.config.settings import Settings
-from aeorsync.core.auth.authorities import get_cluster_ca
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 import httpx
 
-from aeorsync.core.auth.authorities import get_cluster_ca
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.clock import SKEW

@@ -28,7 +28,7 @@ from aeorsync.core.addresses import expand_address, parse_address, replace_host,
 from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.core.auth.authorities import get_cluster_ca
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (

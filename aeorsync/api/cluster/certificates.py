@@ -12,7 +12,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.auth.authorities import get_cluster_ca
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
