@@ -123,7 +123,7 @@ def test_touching_or_rewriting_protects_a_chunk_but_querying_does_not(
     keep(store, A, B, again := chunk(b"again"))
     clock.now += 2 * TOUCH_MS
     assert store.touch([A.id, NONE]) == store.missing([A.id, B.id, NONE]) == {NONE}
-    with store.turn():
+    with store.write_lock():
         store.put_chunks([again])
         commit_once(store)
     store.sweep([], ids([A, B, again]), clock.now - TOUCH_MS)

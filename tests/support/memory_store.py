@@ -67,7 +67,7 @@ class MemoryStore:
     def refresh_head(self) -> bool:
         return False
 
-    def turn(self) -> AbstractContextManager[None]:
+    def write_lock(self) -> AbstractContextManager[None]:
         return nullcontext()
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:

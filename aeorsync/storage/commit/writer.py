@@ -317,7 +317,7 @@ class Writer:
         group: list[_Operation] = []
         try:
             while True:
-                with suppress(StaleError), self._store.turn(), self._reserve_listeners():
+                with suppress(StaleError), self._store.write_lock(), self._reserve_listeners():
                     # Take the group only now, since more operations arrive while waiting for the
                     # lock.
                     group = group or self._take_group()

@@ -1,6 +1,6 @@
 """The store shared by the processes of one node: rows in PostgreSQL, bytes in S3.
 
-One process commits at a time. That process locks the row in the table ``turn`` (the write lock),
+One process commits at a time. That process locks the row in the table ``write_lock`` (the write lock),
 so the next lock holder sees its head. If the connection breaks during a commit, the outcome is
 unknown. Each commit therefore has a random token. After reconnecting, the process acquires the
 write lock, which waits for the old transaction to end, and then looks for the token.
@@ -118,7 +118,7 @@ class SharedStore(MovableRecords, Chunks):
         # data that open views need.
         self._heard_at, self._forgotten = wall.monotonic(), -1
         try:
-            with self.turn():
+            with self.write_lock():
                 pass
         except BaseException:
             self._postgres.close()
@@ -128,7 +128,7 @@ class SharedStore(MovableRecords, Chunks):
         """See the contract."""
         self._claim.begin(self._packs, self.known_packs())
         # Hold the lock, so that the head's data is not deleted before the heartbeat protects it.
-        with self.turn():
+        with self.write_lock():
             self.beat()
 
     def require_own_bucket(self) -> None:
@@ -147,7 +147,7 @@ class SharedStore(MovableRecords, Chunks):
         return self._epochs
 
     @contextmanager
-    def turn(self) -> Iterator[None]:
+    def write_lock(self) -> Iterator[None]:
         """See the contract."""
         with self._turn:
             self._drafter, self._needed = threading.get_ident(), set()
@@ -326,7 +326,7 @@ class SharedStore(MovableRecords, Chunks):
         """See the contract."""
         if self._held is None or not self._holds_write_lock:
             self.flush()
-            with self.turn():
+            with self.write_lock():
                 return self.commit(commit)
         synced, since = self._pending.select_index_batch(self._needed), self._since
         token = randomness.token_bytes(16)
@@ -371,7 +371,7 @@ class SharedStore(MovableRecords, Chunks):
     ) -> bool:
         """See the contract."""
         if self._held is None or not self._holds_write_lock:
-            with self.turn():
+            with self.write_lock():
                 return self.sweep(nodes, chunks, before, permit)
         db, self._held = self._held, None
         try:

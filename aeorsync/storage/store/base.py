@@ -215,7 +215,7 @@ class Store(Protocol):
     def refresh_head(self) -> bool:
         """Load the newest head, and return whether it has changed."""
 
-    def turn(self) -> AbstractContextManager[None]:
+    def write_lock(self) -> AbstractContextManager[None]:
         """Acquire the write lock and load the newest head.
 
         No other process can commit until the block ends. Only one thread at a time may take the

@@ -81,7 +81,7 @@ class Records:
     _kept: int
     own_incarnation: int | None
 
-    def turn(self) -> AbstractContextManager[None]:
+    def write_lock(self) -> AbstractContextManager[None]:
         return nullcontext()
 
     def begin_run(self) -> None:

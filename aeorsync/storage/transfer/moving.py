@@ -92,7 +92,7 @@ class Move:
 
         Raises `BusyError` if the source has been used since the move began.
         """
-        with self._source.turn():
+        with self._source.write_lock():
             require_source(self._source)
             if self._source.head() != self._head:
                 text = "the node was changed while it was copied; stop it, and run this again"

@@ -53,7 +53,7 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
 
     store._packs.put = slowly
     with ThreadPoolExecutor() as pool:
-        with store.turn():
+        with store.write_lock():
             store.put_chunks([SMALL])
             pool.submit(store.put_chunks, many(12))
             assert began.wait(20)
@@ -66,7 +66,7 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
 def test_a_commit_waits_for_no_bucket(place: Place) -> None:
     store = place.open()
     store.put_chunks(large := many(6))
-    with refusing(store), store.turn():
+    with refusing(store), store.write_lock():
         store.put_chunks([SMALL])
         commit(store, b"a")
     assert indexed(place) == {SMALL.id}
@@ -86,7 +86,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
         monkeypatch.setattr(pending, "SPARE", 0)
         with pytest.raises(UnavailableError, match="bucket"):
             store.put_chunks(many(12, seed=2))
-        with store.turn():
+        with store.write_lock():
             commit(store, b"small")
     store._pending._rests_until = 0
     store.flush()
@@ -95,7 +95,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
 
 def test_failed_write_on_another_thread_keeps_the_write_lock_held(place: Place) -> None:
     store, fail = place.open(), Mock(side_effect=psycopg.errors.RaiseException)
-    with store.turn(), ThreadPoolExecutor() as pool:
+    with store.write_lock(), ThreadPoolExecutor() as pool:
         assert isinstance(pool.submit(store._postgres.write, fail).exception(), UnavailableError)
         with pytest.raises(psycopg.errors.LockNotAvailable):
             place.db.execute("SELECT 1 FROM turn FOR UPDATE NOWAIT")
@@ -123,7 +123,7 @@ def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
 def test_broken_connection_is_retried_transparently(place: Place) -> None:
     store = place.open()
     for number in range(3):
-        with store.turn():
+        with store.write_lock():
             cut_all(place)
             commit(store, b"%d" % number)
         cut_all(place)
@@ -152,7 +152,7 @@ def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -
     store = place.open()
     commit(store, b"a", incarnation=5)
     assert store.own_incarnation == 5
-    with store.turn():
+    with store.write_lock():
         cut_all(place)
         commit(store, b"b", incarnation=6)
     assert store.head().incarnation == 6
