@@ -107,7 +107,7 @@ class Repository(PlainRepository):
     @property
     def waiting_nodes(self) -> frozenset[bytes]:
         """Replaced tree nodes that a commit will remove once no open view needs them."""
-        return frozenset(self._store.pins.waiting())
+        return frozenset(self._store.pins.dropped_nodes())
 
     def sweep(self, work: Callable[[], T]) -> "Future[T]":
         """Run ``work``, which removes chunks or tree nodes, in the writer thread between commits.

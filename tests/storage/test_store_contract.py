@@ -210,8 +210,8 @@ def test_notes_are_kept_by_space_and_name(store: Store) -> None:
 def test_dropped_nodes_go_with_the_next_commit_unless_a_view_needs_them(store: Store) -> None:
     step(store, {NAME: b"body"})
     assert step(store, dropped=[NAME]) == []
-    assert (store.node(NAME), store.pins.waiting()) == (b"body", [NAME])
-    assert (step(store), store.pins.waiting()) == ([NAME], [])
+    assert (store.node(NAME), store.pins.dropped_nodes()) == (b"body", [NAME])
+    assert (step(store), store.pins.dropped_nodes()) == ([NAME], [])
     with pytest.raises(CorruptError):
         store.node(NAME)
     step(store, {NAME: b"body"})

@@ -466,7 +466,7 @@ class Pins:
             old = takewhile(lambda item: item[1] <= oldest, self._dropped.items())
             return [name for name, _ in old]
 
-    def waiting(self) -> list[bytes]:
+    def dropped_nodes(self) -> list[bytes]:
         """Return dropped nodes that are still stored; they can go once all views are closed."""
         with self._lock:
             return list(self._dropped)

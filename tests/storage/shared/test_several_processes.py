@@ -42,14 +42,14 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
         reader.store.beat()
         for number in range(5):
             write(writer, f"/later/{number}")
-        assert writer.store.pins.waiting()
+        assert writer.store.pins.dropped_nodes()
         reader._cache.clear()
         assert [key for key, _ in view.walk()] == [b"first"]
     write(reader, "/last")
     reader.store.beat()
     write(writer, "/end")
     write(writer, "/very-end")
-    assert len(writer.store.pins.waiting()) <= 4
+    assert len(writer.store.pins.dropped_nodes()) <= 4
 
 
 def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
