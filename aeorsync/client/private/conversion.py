@@ -75,7 +75,7 @@ class Conversion:
         self._bytes_sent = 0
         self.files = 0
 
-    async def check(self) -> bool:
+    async def check_convertible(self) -> bool:
         """Check that the folder can be converted, and return whether it needs a new passphrase."""
         if self._root == "/":
             raise BadRequestError("the root folder cannot be private; specify a folder inside it")
