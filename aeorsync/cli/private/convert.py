@@ -65,7 +65,7 @@ def convert_folder(
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
     key, recovery = run_with_client(
-        where.node, lambda client: _conversion(client, root).open(passphrase)
+        where.node, lambda client: _conversion(client, root).unlock_or_create(passphrase)
     )
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")

@@ -91,7 +91,7 @@ class Conversion:
         await self._list_plaintext()
         return not (has_store or await roots.has_key_files(self._staging))
 
-    async def open(self, passphrase: str) -> tuple[FolderKey, str | None]:
+    async def unlock_or_create(self, passphrase: str) -> tuple[FolderKey, str | None]:
         """Return the key of the private folder, and its recovery passphrase if it is new."""
         roots = PrivateRootFinder(self._node)
         if await roots.has_key_files(self._root):
