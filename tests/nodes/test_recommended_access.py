@@ -74,7 +74,7 @@ def test_an_interrupted_conversion_is_finished_by_the_recommended_command(
         raise UnavailableError("the connection was lost")
 
     with monkeypatch.context() as patch:
-        patch.setattr(Conversion, "finish", interrupt)
+        patch.setattr(Conversion, "verify_and_purge", interrupt)
         run("private", "convert", "my taxes", plain, "--yes", code=Exit.NODE_UNREACHABLE)
     sync = "sync", "my taxes", node.url + quote(plain), "--private"
     run(*advice(run(*sync, code=Exit.FOLDER_GONE), "private convert", FOLDER="my taxes"), "--yes")

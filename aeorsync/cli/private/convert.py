@@ -77,7 +77,7 @@ def convert_folder(
             await conversion.copy_to_new_store(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
             await bridge.run(_switch_local, record, local, where, cluster, key)
-            await conversion.finish(key, _make_purge_callbacks(where, purges))
+            await conversion.verify_and_purge(key, _make_purge_callbacks(where, purges))
             return conversion.files
 
         files = run_with_client(where.node, work)

@@ -128,7 +128,7 @@ class Conversion:
             await self._node.delete(self._staging)
         await self._node.move(vault.store_path(self._staging), vault.store_path(self._root))
 
-    async def finish(self, key: FolderKey, purge: PurgeRequests) -> None:
+    async def verify_and_purge(self, key: FolderKey, purge: PurgeRequests) -> None:
         """Run steps 3 to 5.
 
         Raises:

@@ -94,7 +94,7 @@ def test_an_interrupted_conversion_continues(run, client, docs, monkeypatch, ste
 
 
 def test_a_file_written_just_before_the_purge_is_not_lost(run, client, docs, monkeypatch):
-    finish, late = Conversion.finish, [docs.encode()]
+    finish, late = Conversion.verify_and_purge, [docs.encode()]
 
     async def racing(self, key, purge):
         async def run_late(seen):
@@ -104,7 +104,7 @@ def test_a_file_written_just_before_the_purge_is_not_lost(run, client, docs, mon
 
         await finish(self, key, purge._replace(run=run_late))
 
-    monkeypatch.setattr(Conversion, "finish", racing)
+    monkeypatch.setattr(Conversion, "verify_and_purge", racing)
     run("private", "convert", "docs", docs, "--yes")
     assert converted(client, docs)["late"] == docs.encode()
 
