@@ -78,7 +78,7 @@ def convert_folder(
             # Before the purge, which an unencrypted sync would repeat in the local folder.
             await bridge.run(_switch_local, record, local, where, cluster, key)
             await conversion.verify_and_purge(key, _make_purge_callbacks(where, purges))
-            return conversion.files
+            return conversion.file_count
 
         files = run_with_client(where.node, work)
     # The deleted staging copy would outlive later purges in the private folder.

@@ -73,7 +73,7 @@ class Conversion:
         self._staging = root + STAGING_SUFFIX
         self._progress = progress
         self._bytes_sent = 0
-        self.files = 0
+        self.file_count = 0
 
     async def check_convertible(self) -> bool:
         """Check that the folder can be converted, and return whether it needs a new passphrase."""
@@ -152,7 +152,7 @@ class Conversion:
                     f"{self._root}{missing[0]} is missing from the encrypted copy, so nothing "
                     "was purged. Run the same command again"
                 )
-            self.files = sum(
+            self.file_count = sum(
                 not isinstance(one, FolderAdded) for one in encrypted_entries.values()
             )
             if (seen is None or await purge.run(seen)) and await self._write_marker():
