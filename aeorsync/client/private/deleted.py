@@ -37,7 +37,7 @@ class PrivateTrashLookup:
         self._deletion_records = deletion_records
         self._encrypt_path = encrypt_path
 
-    async def ask(self, request: TrashRequest) -> TrashReply:
+    async def look_up(self, request: TrashRequest) -> TrashReply:
         """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
         paths = await bridge.run(self._by_encrypted_path, request.paths)
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))

@@ -431,7 +431,7 @@ class PrivateServer:
     async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
         deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.notes, self.hide)
-        return await deletions.ask(request)
+        return await deletions.look_up(request)
 
     async def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
