@@ -200,13 +200,13 @@ def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
     in_step(a, b)
     (a.path / "old").unlink()
     a.sync()
-    deleted, asked = deletion_records.DeletionRecords.deleted, []
+    deleted, asked = deletion_records.DeletionRecords.deleted_history, []
 
     def late(self, path):
         asked.append(path)
         return deleted(self, path) if asked.count(path) > 1 else {}
 
-    monkeypatch.setattr(deletion_records.DeletionRecords, "deleted", late)
+    monkeypatch.setattr(deletion_records.DeletionRecords, "deleted_history", late)
     assert not b.sync().problems
     assert (b.names, len(asked) > 1) == ([], True)
 

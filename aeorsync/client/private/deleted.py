@@ -67,7 +67,7 @@ class PrivateTrashLookup:
         )
 
     def _authentic_versions(self, path: str, item: DeletedPath) -> Iterator[DeletedVersion]:
-        deleted, inner = self._deletion_records.deleted(path), path[len(self._root) + 1 :]
+        deleted, inner = self._deletion_records.deleted_history(path), path[len(self._root) + 1 :]
         for one in item.versions:
             try:
                 piece = b"".join(PieceSplitter().feed(one.seal)[:1])

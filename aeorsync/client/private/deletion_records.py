@@ -51,7 +51,7 @@ class DeletionRecords:
         self._read_at = float("-inf")
         self._lock = asyncio.Lock()
 
-    def deleted(self, path: str) -> History:
+    def deleted_history(self, path: str) -> History:
         """Return the deleted history of a path according to the records read so far."""
         return self._deletions.get(self._path_id(path), {}) if self._deletions else {}
 

@@ -547,7 +547,7 @@ class PrivateServer:
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.MAX_INITIAL_WRITER)
             # The edit must differ from all deleted edits, even if a clock was set back.
-            deleted = self.notes.deleted(f"{self.root}/{inner}").get(writer, 0)
+            deleted = self.notes.deleted_history(f"{self.root}/{inner}").get(writer, 0)
             history = seals.with_edit(history, writer, max(self._next_edit_number(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns

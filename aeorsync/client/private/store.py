@@ -127,7 +127,7 @@ class EncryptedStore:
         return self._was_deleted(path, Marked.parse(listed.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
-        return bool(history) and seals.covers(self.server.notes.deleted(path), history)
+        return bool(history) and seals.covers(self.server.notes.deleted_history(path), history)
 
     def mark_if_replayed(self, listed: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
