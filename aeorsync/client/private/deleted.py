@@ -48,7 +48,7 @@ class PrivateTrashLookup:
         # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
-            await self._deletion_records.read()
+            await self._deletion_records.refresh()
         decrypted = await bridge.run(
             lambda: [self._decrypt_item(paths[one.path], one) for one in items]
         )

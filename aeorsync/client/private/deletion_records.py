@@ -58,7 +58,7 @@ class DeletionRecords:
     def _path_id(self, path: str) -> bytes:
         return self._key.path_id(path[len(self._root) + 1 :])
 
-    async def read(self, *, unless_within_s: float = 0) -> None:
+    async def refresh(self, *, unless_within_s: float = 0) -> None:
         """Read new records, unless they were read within ``unless_within_s`` seconds.
 
         The same request verifies that the folder still uses our key, so every write starts with

@@ -220,7 +220,7 @@ class PrivateServer:
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
         }
         if page.full or kdf in reported:
-            await self.notes.read()  # also verifies the key
+            await self.notes.refresh()  # also verifies the key
         if page.full or self.root in reported:
             self._is_marker_verified = False
         return replace(page, changes=await self._decrypt_changes(page.changes))
@@ -469,7 +469,7 @@ class PrivateServer:
         *,
         is_edit: bool = True,
     ) -> CommitReply:
-        _, request = await asyncio.gather(self.notes.read(), self._fill_missing_bases(request))
+        _, request = await asyncio.gather(self.notes.refresh(), self._fill_missing_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         new_versions = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]

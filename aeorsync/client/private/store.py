@@ -174,7 +174,7 @@ class EncryptedStore:
         )
         if state != CURRENT_STATE:
             return found
-        await self.server.notes.read(unless_within_s=RECORD_CACHE_S)
+        await self.server.notes.refresh(unless_within_s=RECORD_CACHE_S)
         history = Marked.parse(found.entry.etag or "").history
         # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):

@@ -61,7 +61,7 @@ async def defer_forged_paths(
     if not (remote_states or context.ledger.journal.forged):
         return response
     absolute = context.scope.absolute
-    await server.notes.read()
+    await server.notes.refresh()
     deleted = {
         path: gone for path in remote_states if (gone := server.notes.deleted_history(absolute(path)))
     }

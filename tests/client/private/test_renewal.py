@@ -112,7 +112,7 @@ def test_concurrent_writes_are_copied_during_renewal(node, client, diary, folder
                 await old.delete(f"{folder}/deleted")
             elif number == 1:  # these writes checked the key before the old store was moved
                 with monkeypatch.context() as patch:
-                    patch.setattr(DeletionRecords, "read", unchecked)
+                    patch.setattr(DeletionRecords, "refresh", unchecked)
                     await old.put(f"{folder}/late", b"later", base="")
                     await old.put(f"{folder}/d/{'n' * 255}", b"n", base="")
 
