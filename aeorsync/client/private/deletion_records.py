@@ -105,7 +105,7 @@ class DeletionRecords:
             if len(piece) < _SMALL_RECORD_SIZE:
                 self._small_records[file.path] = file.etag or "", deletions
 
-    def write(self, deletes: Iterable[CommitDelete]) -> RecordChanges:
+    def changes_for(self, deletes: Iterable[CommitDelete]) -> RecordChanges:
         """Return the record changes for some deletions, taking each history from its base."""
         deletions: Deletions = {}
         for one in deletes:

@@ -484,7 +484,7 @@ class PrivateServer:
             )
             for one, decrypted, head in zip(written, new_versions, headers, strict=True)
         ]
-        record_changes = self.notes.write(request.deletes)
+        record_changes = self.notes.changes_for(request.deletes)
         hidden = replace(
             request,
             deletes=[*self._encrypt_deletes(request.deletes), *record_changes.deletes],
