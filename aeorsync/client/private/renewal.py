@@ -138,7 +138,7 @@ async def renew_key(
     await vault.add_slot(node, root, key, passphrase, unlocked.label, [own])
     report(
         RenewalResult(
-            copier.files, copier.size, await _create_passphrases(aside, root, key, unlocked.label)
+            copier.file_count, copier.size, await _create_passphrases(aside, root, key, unlocked.label)
         )
     )
     await node.delete(vault.store_path(aside.root), recursive=True)
@@ -224,7 +224,7 @@ class _Copier:
         self._sizes: dict[str, int] = {}
 
     @property
-    def files(self) -> int:
+    def file_count(self) -> int:
         """The number of copied files and symlinks."""
         return len(self._sizes)
 
