@@ -67,7 +67,7 @@ async def route(
     if root is None:
         plain = client.beside(_StatCachingClient)
         first = (goal or wanted[0]).path
-        plain.known = {first: roots.seen.get(first)}
+        plain.known = {first: roots.cached_entries.get(first)}
         return plain
     from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
 

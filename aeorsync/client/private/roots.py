@@ -31,7 +31,7 @@ class PrivateRootFinder:
     """
 
     def __init__(self, calls: ReadCalls) -> None:
-        self.seen: dict[str, Entry | None] = {}
+        self.cached_entries: dict[str, Entry | None] = {}
         self._calls = calls
 
     async def containing_root(self, path: str, *, is_folder: bool = False) -> str | None:
@@ -48,7 +48,7 @@ class PrivateRootFinder:
         for ancestor in (*reversed(ancestors(TreePath(path))), *own):
             if exists and await self.is_root(ancestor):
                 return ancestor
-            entry = self.seen[ancestor] if exists else None
+            entry = self.cached_entries[ancestor] if exists else None
             if entry is None and await self.was_root(ancestor):
                 raise OtherFolderError(
                     f"the private folder {ancestor} was deleted or moved. Nothing was "
@@ -89,12 +89,12 @@ class PrivateRootFinder:
         return False
 
     async def _cached_stat(self, path: str) -> Entry | None:
-        if path not in self.seen:
+        if path not in self.cached_entries:
             found = None
             with suppress(*_INACCESSIBLE):
                 found = await self._calls.stat(path)
-            self.seen[path] = found
-        return self.seen[path]
+            self.cached_entries[path] = found
+        return self.cached_entries[path]
 
 
 async def find_roots_below(calls: QueryCalls, folder: str) -> list[str]:
