@@ -192,7 +192,7 @@ def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
 
     async def locate(client: "BaseClient") -> tuple[str, bool]:
         if private := as_private(client):
-            return private.store.server.hide(where.path), False
+            return private.store.server.encrypt_path(where.path), False
         return where.path, await whole_folders.is_private_root(client, where.path)
 
     return run_on_paths([where], locate, PrivateCheck.PARENTS)

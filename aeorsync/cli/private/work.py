@@ -47,7 +47,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
     """Print the path that nodes have for one in a private folder."""
 
     async def hide(store: EncryptedStore) -> str:
-        return store.server.hide(where.path)
+        return store.server.encrypt_path(where.path)
 
     hidden = _run_on_store(where, hide, is_root=False)
     if as_json:

@@ -229,7 +229,7 @@ class Conversion:
             if not _has_equal_version(encrypted_entries.get(entry_path), source[entry_path])
         ][::-1]
         for path in missing:
-            target.store.server.hide(target.root + path)  # raises if the path is too long
+            target.store.server.encrypt_path(target.root + path)  # raises if the path is too long
 
         async def encrypt_entry(path: str) -> Change:
             one, new = source[path], target.root + path

@@ -67,7 +67,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         full_path, server = self._require_inside(path), self._server
         with server.plaintext_errors():
             page = await self._node.timeline(
-                server.hide(full_path), limit, before=before, consistency=consistency
+                server.encrypt_path(full_path), limit, before=before, consistency=consistency
             )
         entries = [
             replace(entry, examples=[*filter(None, map(server.decrypt_path, entry.examples))])
@@ -92,7 +92,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         full_path = self._require_inside(path)
         with self._server.plaintext_errors():
             found = await self._node.conflict(
-                self._server.hide(full_path), consistency=consistency
+                self._server.encrypt_path(full_path), consistency=consistency
             )
         return await self._decrypt_conflict(full_path, found)
 

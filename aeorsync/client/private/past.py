@@ -78,7 +78,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         full_path = self._require_inside(path)
         with self._server.plaintext_errors():
             found = await self._node.history(
-                self._server.hide(full_path), limit, consistency=consistency
+                self._server.encrypt_path(full_path), limit, consistency=consistency
             )
 
         async def decrypt_row(row: HistoryRow) -> HistoryRow:
@@ -142,7 +142,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plaintext_errors():
-            some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
+            some = await self._node.trash(self._server.encrypt_path(path), None, consistency=consistency)
         shown = ((self._server.decrypt_path(one.path), one) for one in some)
         return [
             replace(one, path=full_path, name=full_path.rpartition("/")[2])
@@ -153,7 +153,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
     async def _last_deleted(self, path: str) -> tuple[Entry, VersionSelector] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
         with suppress(NotFoundError), self._server.plaintext_errors():
-            kept = (await self._node.history(self._server.hide(path))).kept
+            kept = (await self._node.history(self._server.encrypt_path(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
                 if one.end == "deleted":
                     found = await self._version_entry(path, one.version)
@@ -392,7 +392,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         while True:
             with self._server.plaintext_errors():
                 page = await self._node.restore(
-                    self._server.hide(path),
+                    self._server.encrypt_path(path),
                     at=at,
                     dry_run=True,
                     after=after,
@@ -412,7 +412,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
     async def _history_start_hint(self, at: Moment) -> str:
         """Return a sentence that says when the folder's history begins, if after ``at``."""
-        store = self._server.hide(self.root)
+        store = self._server.encrypt_path(self.root)
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
         if found.earliest is None:
             return ""
@@ -462,7 +462,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         await self.apply(conflicts, "keep", consistency)
         for first in (step[0] for step in (*steps, *conflicts)[:1]):
             with suppress(NotFoundError, UnavailableError):
-                latest = (await self._node.history(self._server.hide(first.path), 1)).versions
+                latest = (await self._node.history(self._server.encrypt_path(first.path), 1)).versions
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
         return None
 

@@ -88,7 +88,7 @@ class PrivateReadCalls(BaseClient):
     async def _catch_up_with_quorum(self, path: str, consistency: Consistency | None) -> None:
         """Make the node catch up with a majority of the nodes for a path."""
         if consistency is not None:
-            await self._node.exists(self._server.hide(path), consistency=consistency)
+            await self._node.exists(self._server.encrypt_path(path), consistency=consistency)
 
     async def stat(
         self,
@@ -227,7 +227,7 @@ class PrivateReadCalls(BaseClient):
         if not folder.is_folder:
             raise BadRequestError(f"{full_path} is a file, not a folder")
         found: dict[str, Entry] = {}
-        pending, has_foreign_entries = [self._server.hide(folder.path)], False
+        pending, has_foreign_entries = [self._server.encrypt_path(folder.path)], False
 
         async def read(encrypted_path: str) -> list[Entry]:
             with (

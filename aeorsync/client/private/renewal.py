@@ -267,7 +267,7 @@ class _Copier:
         await self._copy(source, target, new)
         for path in deepest_first(late):
             one = late[path]
-            deletion = replace(delete_change(one), path=source.server.hide(one.path))
+            deletion = replace(delete_change(one), path=source.server.encrypt_path(one.path))
             deletion = replace(deletion, base=deletion.base and strip_mark(deletion.base))
             with suppress(ConflictError, BadRequestError):  # the folder is no longer empty
                 await source.node.commit(CommitRequest(deletes=[deletion]))

@@ -138,7 +138,7 @@ class PrivateServer:
 
     # Paths
 
-    def hide(self, path: str) -> str:
+    def encrypt_path(self, path: str) -> str:
         """Return the encrypted path on the node for a plaintext path in this folder."""
         inner = self.key.hide(self._relative_path(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
@@ -207,7 +207,7 @@ class PrivateServer:
             OtherFolderError: The node has no folder with this key at the path.
         """
         del paths, packed
-        part = self.hide(self._part)
+        part = self.encrypt_path(self._part)
         kdf = f"{self._store}/{layout.KDF}"
         globs = [
             _bounded_glob(part),
@@ -229,7 +229,7 @@ class PrivateServer:
         self, paths: Iterable[str]
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entries at some paths, omitting paths that do not exist."""
-        hidden = set(map(self.hide, paths))
+        hidden = set(map(self.encrypt_path, paths))
         globs = sorted(map(_bounded_glob, hidden))
         if len(globs) > _MAX_GLOBS:
             globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
@@ -237,7 +237,7 @@ class PrivateServer:
 
     async def list_subtree(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entry at a path and all its descendants."""
-        top = self.hide(path)
+        top = self.encrypt_path(path)
         globs = [_bounded_glob(top), _bounded_glob(top, "/**")]
         return await self._list_matching(globs, lambda one: f"{one}/".startswith(f"{top}/"))
 
@@ -417,7 +417,7 @@ class PrivateServer:
         self, versions: Mapping[str, Held]
     ) -> tuple[dict[str, str], dict[str, Held]]:
         """Return the plaintext paths and the node's form of the versions, by encrypted path."""
-        paths = {self.hide(path): path for path in versions}
+        paths = {self.encrypt_path(path): path for path in versions}
         return paths, {
             hidden: replace(one, version=strip_mark(one.version), etag=strip_mark(one.etag))
             for hidden, one in zip(paths, versions.values(), strict=True)
@@ -430,7 +430,7 @@ class PrivateServer:
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
-        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.notes, self.hide)
+        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.notes, self.encrypt_path)
         return await deletions.look_up(request)
 
     async def events(
@@ -438,7 +438,7 @@ class PrivateServer:
     ) -> AsyncGenerator[Any, None]:
         """Yield the events in ``part``, with each entry reduced to its path."""
         del prefix
-        stream = self._calls.beside(EventCalls).events(kinds, self.hide(self._part), last_id)
+        stream = self._calls.beside(EventCalls).events(kinds, self.encrypt_path(self._part), last_id)
         async with aclosing(stream):
             async for event in stream:
                 entries = event.payload.get("entries")
@@ -477,7 +477,7 @@ class PrivateServer:
         headers = [as_chunk(seals.encrypt_seal(self.key, one.seal)) for one in new_versions]
         files = [
             CommitFile(
-                path=self.hide(one.path),
+                path=self.encrypt_path(one.path),
                 chunks=[name.hex() for name in (head.id, *decrypted.pieces)],
                 content_type=layout.SEALED_TYPE,
                 base=strip_mark(one.base),
@@ -489,7 +489,7 @@ class PrivateServer:
             request,
             deletes=[*self._encrypt_deletes(request.deletes), *record_changes.deletes],
             folders=[
-                replace(one, path=self.hide(one.path), mtime_ns=None) for one in request.folders
+                replace(one, path=self.encrypt_path(one.path), mtime_ns=None) for one in request.folders
             ],
             files=[*files, *record_changes.files],
             links=[],
@@ -584,7 +584,7 @@ class PrivateServer:
     def _encrypt_deletes(self, deletes: Iterable[CommitDelete]) -> list[CommitDelete]:
         found = []
         for one in deletes:
-            path = self.hide(one.path)
+            path = self.encrypt_path(one.path)
             found.append(replace(one, path=path, base=one.base and strip_mark(one.base)))
             if (parent := path.rpartition("/")[0]).endswith(NAME_CONTINUATION):
                 found.append(CommitDelete(path=parent, folder=True))
@@ -637,7 +637,7 @@ class PrivateServer:
         base = Marked.parse(visible.etag)
         history = seals.merge_histories((base.history, Marked.parse(loser.version).history))
         await self.commit(rewrite_commit(path, visible, str(base._replace(history=history))))
-        where = url_path("/sync/conflicts", self.hide(path))
+        where = url_path("/sync/conflicts", self.encrypt_path(path))
         await self._calls.call("POST", where, {"give_up": strip_mark(version)})
 
     async def _conflict_versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:

@@ -150,7 +150,7 @@ class EncryptedStore:
         return await self.open(path, node_entry, state, max_size)
 
     def _encrypted_path(self, path: str, state: VersionSelector) -> str:
-        return self.moved_paths.get(state.version or "") or self.server.hide(path)
+        return self.moved_paths.get(state.version or "") or self.server.encrypt_path(path)
 
     async def open(
         self,

@@ -134,7 +134,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         if options.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it does not store media types")
         full_path = self._require_writable(path, options.fork)
-        self._server.hide(full_path)  # raises if the path is too long
+        self._server.encrypt_path(full_path)  # raises if the path is too long
         return full_path
 
     async def _commit_upload(
@@ -334,7 +334,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         steps: dict[str, AtomicStep] = {}
         for old in reversed(deepest_first(entries)):
             one, new = entries[old], destination + old[len(path) :]
-            self._server.hide(paths.parse(new))  # raises early if the path is too long
+            self._server.encrypt_path(paths.parse(new))  # raises early if the path is too long
             replaced = existing.get(new)
             if isinstance(one, FolderAdded):
                 deletes = (

@@ -17,7 +17,7 @@ def diary(client: Client, folder: str) -> PrivateFolder:
 
 
 def hidden(diary, path):
-    return diary.inner.store.server.hide(path)
+    return diary.inner.store.server.encrypt_path(path)
 
 
 def chunks_of(client, diary, path):
