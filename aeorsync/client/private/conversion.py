@@ -256,7 +256,7 @@ class Conversion:
 
 
 async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
-    await folder.store.server.notes.refresh()
+    await folder.store.server.deletion_records.refresh()
     found = await folder.store.server.list_subtree(folder.root)
     return {path[len(folder.root) :]: one for path, one in found.items() if path != folder.root}
 

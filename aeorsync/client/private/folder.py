@@ -175,7 +175,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         conflict = await self.conflict(path, consistency=consistency)
         if etag is not None and strip_mark(etag) != conflict.etag:
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
-        await self._server.notes.refresh()
+        await self._server.deletion_records.refresh()
         listed = (await self._server.look_up([conflict.path])).get(conflict.path)
         if listed is not None and self.store.is_replayed(conflict.path, listed):
             raise forged_error(conflict.path, REPLAYED)

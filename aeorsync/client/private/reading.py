@@ -261,7 +261,7 @@ class PrivateReadCalls(BaseClient):
         is_many = state == VersionSelector() and len(files) > _BULK_THRESHOLD
         listed = {}
         if is_many:
-            await self._server.notes.refresh(unless_within_s=RECORD_CACHE_S)
+            await self._server.deletion_records.refresh(unless_within_s=RECORD_CACHE_S)
             listed = await self._server.look_up(files)
 
         async def decrypt_entry(path: str) -> Entry | None:

@@ -236,7 +236,7 @@ class _Copier:
     async def mirror(self, source: EncryptedStore, target: AsyncPrivateFolder) -> None:
         """Make the target match the source, without sending already copied files again."""
         await source.require_key()
-        await source.server.notes.refresh()
+        await source.server.deletion_records.refresh()
         now = {
             path: source.mark_if_replayed(one) for path, one in (await _list_all(source)).items()
         }
@@ -258,7 +258,7 @@ class _Copier:
     ) -> None:
         """Move the files that were written with the old key after the old store was moved."""
         late = await _list_all(source)
-        await aside.server.notes.refresh()
+        await aside.server.deletion_records.refresh()
         new = {
             path: one
             for path, one in late.items()

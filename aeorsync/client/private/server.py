@@ -132,7 +132,7 @@ class PrivateServer:
         self._part = part or root
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
-        self.notes = DeletionRecords(calls, root, key)
+        self.deletion_records = DeletionRecords(calls, root, key)
         self._foreign_paths: set[str] = set()
         self._is_marker_verified = False
 
@@ -220,7 +220,7 @@ class PrivateServer:
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
         }
         if page.full or kdf in reported:
-            await self.notes.refresh()  # also verifies the key
+            await self.deletion_records.refresh()  # also verifies the key
         if page.full or self.root in reported:
             self._is_marker_verified = False
         return replace(page, changes=await self._decrypt_changes(page.changes))
@@ -430,7 +430,7 @@ class PrivateServer:
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
-        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.notes, self.encrypt_path)
+        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.deletion_records, self.encrypt_path)
         return await deletions.look_up(request)
 
     async def events(
@@ -469,7 +469,7 @@ class PrivateServer:
         *,
         is_edit: bool = True,
     ) -> CommitReply:
-        _, request = await asyncio.gather(self.notes.refresh(), self._fill_missing_bases(request))
+        _, request = await asyncio.gather(self.deletion_records.refresh(), self._fill_missing_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         new_versions = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
@@ -484,7 +484,7 @@ class PrivateServer:
             )
             for one, decrypted, head in zip(written, new_versions, headers, strict=True)
         ]
-        record_changes = self.notes.changes_for(request.deletes)
+        record_changes = self.deletion_records.changes_for(request.deletes)
         hidden = replace(
             request,
             deletes=[*self._encrypt_deletes(request.deletes), *record_changes.deletes],
@@ -547,7 +547,7 @@ class PrivateServer:
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.MAX_INITIAL_WRITER)
             # The edit must differ from all deleted edits, even if a clock was set back.
-            deleted = self.notes.deleted_history(f"{self.root}/{inner}").get(writer, 0)
+            deleted = self.deletion_records.deleted_history(f"{self.root}/{inner}").get(writer, 0)
             history = seals.with_edit(history, writer, max(self._next_edit_number(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns

@@ -127,7 +127,7 @@ class EncryptedStore:
         return self._was_deleted(path, Marked.parse(listed.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
-        return bool(history) and seals.covers(self.server.notes.deleted_history(path), history)
+        return bool(history) and seals.covers(self.server.deletion_records.deleted_history(path), history)
 
     def mark_if_replayed(self, listed: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
@@ -174,7 +174,7 @@ class EncryptedStore:
         )
         if state != CURRENT_STATE:
             return found
-        await self.server.notes.refresh(unless_within_s=RECORD_CACHE_S)
+        await self.server.deletion_records.refresh(unless_within_s=RECORD_CACHE_S)
         history = Marked.parse(found.entry.etag or "").history
         # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):

@@ -308,7 +308,7 @@ class PrivateWriteCalls(PrivateReadCalls):
     async def _list_sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot be moved or copied onto or into itself")
-        await self._server.notes.refresh()
+        await self._server.deletion_records.refresh()
         entries = await self._subtree_or_empty(path)
         if not entries:
             raise NotFoundError(f"not found: {path}")
