@@ -79,7 +79,7 @@ class StoredVersion(NamedTuple):
 
     entry: Entry
     state: VersionSelector = CURRENT_STATE
-    hidden: str = ""
+    encrypted_path: str = ""
     pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
 
@@ -274,7 +274,7 @@ class EncryptedStore:
         return await vault.read_chunks(self.node, ids)
 
     async def _pieces_by_rereading(self, sealed: StoredVersion) -> EncryptedPieces:
-        reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
+        reading = partial(self.node.open, sealed.encrypted_path, **sealed.state._asdict())
         splitter, ids, sizes = PieceSplitter(), [], []
         with self.server.plaintext_errors():
             async with reading() as download:
