@@ -180,7 +180,7 @@ class BatchTransfer:
 def _server(client: BaseClient, scope: RemoteScope) -> Server:
     """Return the folder-client backend for a plain or private folder."""
     private = as_private(client)
-    return client if private is None else private.store.part(scope.prefix)
+    return client if private is None else private.store.subfolder_server(scope.prefix)
 
 
 def _paths(plan: Plan) -> set[str]:

@@ -102,7 +102,7 @@ class EncryptedStore:
         self.moved_paths: dict[str, str] = {}
         """The node's paths of versions that were moved with their whole folder, by version ID."""
 
-    def part(self, folder: str) -> PrivateServer:
+    def subfolder_server(self, folder: str) -> PrivateServer:
         """Return a server whose change feed covers only one subfolder."""
         return PrivateServer(self.node, self.root, self.key, part=folder)
 
