@@ -232,7 +232,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     ) -> Change:
         state = VersionSelector(version.id)
         return await self._prepare_rewrite(
-            to, (await self.store.look(path, state)).entry, state, base
+            to, (await self.store.look_up(path, state)).entry, state, base
         )
 
     async def _choose_copy_paths(

@@ -116,7 +116,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
     async def _version_entry(self, path: str, version: str) -> Entry | None:
         """Return a version, even if forged, or None if no node can provide its header."""
         with suppress(NotFoundError):
-            return (await self.store.look(path, VersionSelector(version))).entry
+            return (await self.store.look_up(path, VersionSelector(version))).entry
         return None
 
     # Deleted files
@@ -238,7 +238,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
         state = VersionSelector(version, snapshot)
-        top = (await self.store.look(full_path, state)).entry
+        top = (await self.store.look_up(full_path, state)).entry
         then = await self._subtree(top, state) if version is None else {full_path: top}
         current = await self._stat_or_none(full_path)
         now = {} if current is None else await self._subtree(current, CURRENT_STATE)
@@ -472,7 +472,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
-        sealed = (await self.store.look(entry.path, state, SMALL_VERSION_SIZE)).require_authentic()
+        sealed = (await self.store.look_up(entry.path, state, SMALL_VERSION_SIZE)).require_authentic()
         entry = sealed.entry
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)

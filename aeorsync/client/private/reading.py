@@ -106,7 +106,7 @@ class PrivateReadCalls(BaseClient):
         found = await (
             self._follow_symlinks(full_path, state)
             if follow
-            else self.store.look(full_path, state)
+            else self.store.look_up(full_path, state)
         )
         return replace(found.require_authentic().entry, path=full_path, name=paths.name(full_path))
 
@@ -123,7 +123,7 @@ class PrivateReadCalls(BaseClient):
     ) -> StoredVersion:
         current = path
         for _ in range(MAX_LINK_HOPS + 1):
-            look_up = self.store.look
+            look_up = self.store.look_up
             found = await (
                 look_up(current, state, SMALL_VERSION_SIZE)
                 if with_content

@@ -135,7 +135,7 @@ class EncryptedStore:
             return listed
         return replace(listed, version=str(Marked(strip_mark(listed.version), {}, flaw=REPLAYED)))
 
-    async def look(
+    async def look_up(
         self, path: str, state: VersionSelector = CURRENT_STATE, max_size: int = _HEADER_READ_SIZE
     ) -> StoredVersion:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""

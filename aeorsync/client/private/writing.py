@@ -65,7 +65,7 @@ class PrivateWriteCalls(PrivateReadCalls):
     async def _stat_or_none(self, path: str) -> Entry | None:
         """Return the entry at a path, even if it is forged, or None."""
         with suppress(NotFoundError):
-            return (await self.store.look(path)).entry
+            return (await self.store.look_up(path)).entry
         return None
 
     async def _base_etag(self, path: str, base: str | None) -> str:
@@ -211,7 +211,7 @@ class PrivateWriteCalls(PrivateReadCalls):
     ) -> None:
         """Delete a file, link or folder, and write the record that authenticates the deletion."""
         full_path = self._require_writable(path, fork)
-        entry = (await self.store.look(full_path)).entry
+        entry = (await self.store.look_up(full_path)).entry
         require_etag_match(entry, if_match)
         if entry.is_folder:
             inside = await self._server.list_subtree(full_path)
@@ -240,7 +240,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         """Move a file, a link or a folder within the private folder. The result is always 0."""
         full_path, destination = self._require_writable(path, fork), self._require_writable(to)
         if if_match is not None:
-            require_etag_match((await self.store.look(full_path)).entry, if_match)
+            require_etag_match((await self.store.look_up(full_path)).entry, if_match)
         entries = await self._list_sources(full_path, destination)
         for one in entries.values():
             if one.losers:
