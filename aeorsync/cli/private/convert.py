@@ -58,7 +58,9 @@ def convert_folder(
     root, registry = where.path, FolderRegistry(app_directory("XDG_STATE_HOME"))
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was changed", Exit.USAGE)
-    is_new = run_with_client(where.node, lambda client: _conversion(client, root).check_convertible())
+    is_new = run_with_client(
+        where.node, lambda client: _conversion(client, root).check_convertible()
+    )
     cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _record_of(registry, local, where, cluster)
     before = _preview(where, root)

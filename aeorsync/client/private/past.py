@@ -142,7 +142,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plaintext_errors():
-            some = await self._node.trash(self._server.encrypt_path(path), None, consistency=consistency)
+            some = await self._node.trash(
+                self._server.encrypt_path(path), None, consistency=consistency
+            )
         shown = ((self._server.decrypt_path(one.path), one) for one in some)
         return [
             replace(one, path=full_path, name=full_path.rpartition("/")[2])
@@ -462,7 +464,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         await self.apply(conflicts, "keep", consistency)
         for first in (step[0] for step in (*steps, *conflicts)[:1]):
             with suppress(NotFoundError, UnavailableError):
-                latest = (await self._node.history(self._server.encrypt_path(first.path), 1)).versions
+                latest = (
+                    await self._node.history(self._server.encrypt_path(first.path), 1)
+                ).versions
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
         return None
 
@@ -472,7 +476,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
-        sealed = (await self.store.look_up(entry.path, state, SMALL_VERSION_SIZE)).require_authentic()
+        sealed = (
+            await self.store.look_up(entry.path, state, SMALL_VERSION_SIZE)
+        ).require_authentic()
         entry = sealed.entry
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)

@@ -269,7 +269,7 @@ class PrivateReadCalls(BaseClient):
             if one is not None and not isinstance(one, FolderAdded):
                 return entry_from_listing(self.store.mark_if_replayed(one), remote[path])
             with suppress(NotFoundError):
-                return (await self.store.open(path, remote[path], state)).entry
+                return (await self.store.decrypt_entry(path, remote[path], state)).entry
             return None
 
         return [one for one in await map_concurrently(decrypt_entry, remote) if one is not None]

@@ -138,7 +138,9 @@ async def renew_key(
     await vault.add_slot(node, root, key, passphrase, unlocked.label, [own])
     report(
         RenewalResult(
-            copier.file_count, copier.size, await _create_passphrases(aside, root, key, unlocked.label)
+            copier.file_count,
+            copier.size,
+            await _create_passphrases(aside, root, key, unlocked.label),
         )
     )
     await node.delete(vault.store_path(aside.root), recursive=True)

@@ -430,7 +430,9 @@ class PrivateServer:
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
-        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.deletion_records, self.encrypt_path)
+        deletions = PrivateTrashLookup(
+            self._calls, self.root, self.key, self.deletion_records, self.encrypt_path
+        )
         return await deletions.look_up(request)
 
     async def events(
@@ -438,7 +440,9 @@ class PrivateServer:
     ) -> AsyncGenerator[Any, None]:
         """Yield the events in ``part``, with each entry reduced to its path."""
         del prefix
-        stream = self._calls.beside(EventCalls).events(kinds, self.encrypt_path(self._part), last_id)
+        stream = self._calls.beside(EventCalls).events(
+            kinds, self.encrypt_path(self._part), last_id
+        )
         async with aclosing(stream):
             async for event in stream:
                 entries = event.payload.get("entries")
@@ -469,7 +473,9 @@ class PrivateServer:
         *,
         is_edit: bool = True,
     ) -> CommitReply:
-        _, request = await asyncio.gather(self.deletion_records.refresh(), self._fill_missing_bases(request))
+        _, request = await asyncio.gather(
+            self.deletion_records.refresh(), self._fill_missing_bases(request)
+        )
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         new_versions = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
@@ -489,7 +495,8 @@ class PrivateServer:
             request,
             deletes=[*self._encrypt_deletes(request.deletes), *record_changes.deletes],
             folders=[
-                replace(one, path=self.encrypt_path(one.path), mtime_ns=None) for one in request.folders
+                replace(one, path=self.encrypt_path(one.path), mtime_ns=None)
+                for one in request.folders
             ],
             files=[*files, *record_changes.files],
             links=[],

@@ -127,7 +127,9 @@ class EncryptedStore:
         return self._was_deleted(path, Marked.parse(listed.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
-        return bool(history) and seals.covers(self.server.deletion_records.deleted_history(path), history)
+        return bool(history) and seals.covers(
+            self.server.deletion_records.deleted_history(path), history
+        )
 
     def mark_if_replayed(self, listed: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
@@ -147,12 +149,12 @@ class EncryptedStore:
         except NotFoundError:
             await self.require_key()
             raise
-        return await self.open(path, node_entry, state, max_size)
+        return await self.decrypt_entry(path, node_entry, state, max_size)
 
     def _encrypted_path(self, path: str, state: VersionSelector) -> str:
         return self.moved_paths.get(state.version or "") or self.server.encrypt_path(path)
 
-    async def open(
+    async def decrypt_entry(
         self,
         path: str,
         node_entry: Entry,

@@ -63,7 +63,9 @@ async def defer_forged_paths(
     absolute = context.scope.absolute
     await server.deletion_records.refresh()
     deleted = {
-        path: gone for path in remote_states if (gone := server.deletion_records.deleted_history(absolute(path)))
+        path: gone
+        for path in remote_states
+        if (gone := server.deletion_records.deleted_history(absolute(path)))
     }
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
