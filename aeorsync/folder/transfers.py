@@ -71,7 +71,7 @@ class Transfer(Protocol):
         """The size of the file in bytes."""
 
     @property
-    def done(self) -> int:
+    def bytes_done(self) -> int:
         """Bytes that were transferred or need no transfer."""
 
     async def transfer_piece(self) -> bool:
@@ -206,7 +206,7 @@ class TransferQueue(Generic[T]):
             ]
             if not open_:
                 return
-            slot = min(open_, key=lambda one: one.transfer.size - one.transfer.done)
+            slot = min(open_, key=lambda one: one.transfer.size - one.transfer.bytes_done)
             slot.in_flight += 1
             self._start_task(self._transfer_piece(slot))
 

@@ -167,7 +167,7 @@ class BatchTransfer:
                 self._steps += 1
                 text = count(len(self._report.moved), "file")
                 large = (*self._traffic.uploads, *self._traffic.downloads)
-                self._shown.at(text, self._done + sum(one.done for one in large))
+                self._shown.at(text, self._done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
                     self._report.moved.append(self._scope.absolute(path))

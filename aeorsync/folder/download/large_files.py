@@ -106,7 +106,7 @@ class _ChunkedDownload:
 
     def __init__(self, context: PassContext, step: Download) -> None:
         self.step = step
-        self.done = 0
+        self.bytes_done = 0
         self.context = context
         self._folders = OpenDirectories(context.root)
         self._ids = split_chunk_ids(step.remote.chunks)
@@ -211,7 +211,7 @@ class _ChunkedDownload:
                 return
             with translate_disk_errors(self.path):
                 await bridge.run(partial_file.append_chunks, found, self.size)
-            self.done = partial_file.file.size
+            self.bytes_done = partial_file.file.size
             self._pieces_written += 1
             self._write_order.notify_all()
 
@@ -282,7 +282,7 @@ class LargeDownload(_ChunkedDownload):
         except BaseException:
             partial_file.file.close()
             raise
-        self.done, self._next_chunk_index = partial_file.file.size, len(partial_file.chunks)
+        self.bytes_done, self._next_chunk_index = partial_file.file.size, len(partial_file.chunks)
         return partial_file
 
     def _close_file(self, file: StagedFile) -> None:

@@ -115,7 +115,7 @@ class LargeUpload:
     def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
         """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
         self.step = step
-        self.done = 0
+        self.bytes_done = 0
         self.context = context
         self._durable = durable
         self._lock = asyncio.Lock()
@@ -143,8 +143,8 @@ class LargeUpload:
             return False
         chunks = await bridge.run(read_chunks, self.context.root, self.step, some)
         chunks = await self._recipes.send([self.step], chunks)
-        await self._send(chunks, self.size - self.done)
-        self.done += sum(chunk_range.size for chunk_range in some)
+        await self._send(chunks, self.size - self.bytes_done)
+        self.bytes_done += sum(chunk_range.size for chunk_range in some)
         return True
 
     async def finish(self) -> None:
@@ -179,7 +179,7 @@ class LargeUpload:
         first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.step)}
         needed = await find_missing_chunks(self.context, [self.step])
         missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
-        self.done = self.size - sum(chunk_range.size for chunk_range in missing)
+        self.bytes_done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing
 
     def _next(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
@@ -218,7 +218,7 @@ class NewUpload(LargeUpload):
             window.clear()
             if some:
                 await self._send(await bridge.run(lambda: list(starmap(pack, some))), coming)
-        self.done += size
+        self.bytes_done += size
         return size > 0
 
     async def finish(self) -> None:

@@ -90,7 +90,7 @@ class ProgressMeter:
             await asyncio.sleep(EVERY_S)
             for phase, queue in self._queues():
                 if queue:
-                    done, size = sum(one.done for one in queue), sum(one.size for one in queue)
+                    done, size = sum(one.bytes_done for one in queue), sum(one.size for one in queue)
                     self._report(Progress(phase, 0, len(queue), done, size))
             self._report_waiting()
 
@@ -107,7 +107,7 @@ class ProgressMeter:
 
     def _count(self) -> Waiting:
         late = [
-            Late(one.path, _DELAYS[phase], one.done, one.size)
+            Late(one.path, _DELAYS[phase], one.bytes_done, one.size)
             for phase, queue in self._queues()
             for one in queue
         ]
