@@ -162,7 +162,7 @@ class _ChunkedDownload:
         """Verify the file's hash and make the file durable."""
         await bridge.run(self._verify_and_sync)
 
-    def place(self, writer: LocalWriter, step: Download) -> SyncedState:
+    def install(self, writer: LocalWriter, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
 
         ``step`` gives the target state of the path, whose content must be that of this file.
@@ -310,7 +310,7 @@ async def download_and_install(
         while await download.transfer_piece():
             pass
         await download.finish()
-        return await bridge.run(download.place, writer, step)
+        return await bridge.run(download.install, writer, step)
     except PER_FILE_ERRORS as error:
         writer.report_failure(step.path, error)
         return None

@@ -249,7 +249,7 @@ class _Pull:
 
         def place() -> None:
             try:
-                updates[step.path] = download.place(self._writer, step)
+                updates[step.path] = download.install(self._writer, step)
             except AeorError as error:
                 self._writer.report_failure(step.path, error)
 
