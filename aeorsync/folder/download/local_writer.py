@@ -237,7 +237,7 @@ class LocalWriter:
         # The times of a symlink become durable only with a sync of the whole file system.
         return self._apply_each(downloads, make, syncs_filesystem=True)
 
-    def touch(self, downloads: Sequence[Download]) -> StateUpdates:
+    def update_metadata(self, downloads: Sequence[Download]) -> StateUpdates:
         """Set the times and the executable bit of files whose content is already correct."""
         should_fsync = should_fsync_each(self._context.root, len(downloads))
 

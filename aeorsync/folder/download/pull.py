@@ -115,7 +115,7 @@ class _Pull:
     async def _install_files_and_symlinks(self, downloads: list[Download]) -> None:
         downloads = await self._skip_name_collisions(downloads)
         same_content = [step for step in downloads if step.has_same_content]
-        await self._apply_in_batches(self._writer.touch, same_content)
+        await self._apply_in_batches(self._writer.update_metadata, same_content)
         downloads = await self._apply_moves(
             [step for step in downloads if not step.has_same_content]
             if same_content
