@@ -257,7 +257,7 @@ class LocalWriter:
 
         return self._apply_each(downloads, touch, syncs_filesystem=not should_fsync)
 
-    def move(self, moves: Sequence["LocalMove"]) -> StateUpdates:
+    def move_files(self, moves: Sequence["LocalMove"]) -> StateUpdates:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
         should_fsync = should_fsync_each(self._context.root, len(moves))
 

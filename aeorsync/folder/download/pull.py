@@ -140,7 +140,7 @@ class _Pull:
         moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
         for at in range(0, len(moves), MAX_BATCH_FILES):
             some = moves[at : at + MAX_BATCH_FILES]
-            updates = await bridge.run(self._writer.move, some)
+            updates = await bridge.run(self._writer.move_files, some)
             await bridge.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
             succeeded = [step for step in some if step.path in updates]
