@@ -316,7 +316,7 @@ class LocalWriter:
 
         return self._apply_each([*leaves, *inner], remove)
 
-    def place(
+    def install_file(
         self, folder: Directory, download: Download, file: StagedFile, chunks: bytes
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
@@ -490,7 +490,7 @@ class DownloadBatch:
             try:
                 with translate_disk_errors(download.path):
                     folder = self.folders.open_parent(download.path)
-                    self.state_updates[download.path] = self._writer.place(
+                    self.state_updates[download.path] = self._writer.install_file(
                         folder, download, file, chunks
                     )
             except AeorError as error:
