@@ -467,7 +467,7 @@ class DownloadBatch:
         self.downloads = downloads
         self.fsyncs_each = should_fsync_each(context.root, len(downloads))
         self.state_updates: StateUpdates = {}
-        self.lacking: list[Download] = []
+        self.incomplete: list[Download] = []
         self._root = context.root
         self._writer = writer
         self.folders = OpenDirectories(context.root)
@@ -480,7 +480,7 @@ class DownloadBatch:
                 try:
                     self._write_temp_file(sources, download)
                 except DamagedChunkError:
-                    self.lacking.append(download)
+                    self.incomplete.append(download)
                 except AeorError as error:
                     self._writer.report_failure(download.path, error)
 

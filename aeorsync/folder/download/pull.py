@@ -274,11 +274,11 @@ class _Pull:
                 await self._install_batch(staged_batch)
         finally:
             await bridge.run_shielded(staged_batch.close)
-        if staged_batch.lacking and not is_retry:
-            await self._download_batch(staged_batch.lacking, is_retry=True)
+        if staged_batch.incomplete and not is_retry:
+            await self._download_batch(staged_batch.incomplete, is_retry=True)
             return
         text = "the server does not have all of it (any more); it will be retried"
-        for step in staged_batch.lacking:
+        for step in staged_batch.incomplete:
             self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
     async def _install_batch(self, staged_batch: DownloadBatch) -> None:
@@ -301,7 +301,7 @@ class _Pull:
             await self._record_batch(self._installed_batches.pop())
 
     async def _record_batch(self, staged_batch: DownloadBatch) -> None:
-        incomplete = {step.path for step in staged_batch.lacking}
+        incomplete = {step.path for step in staged_batch.incomplete}
         downloads = [step for step in staged_batch.downloads if step.path not in incomplete]
         await self._record_and_report(downloads, staged_batch.state_updates)
 
