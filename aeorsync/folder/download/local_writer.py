@@ -484,7 +484,7 @@ class DownloadBatch:
                 except AeorError as error:
                     self._writer.report_failure(download.path, error)
 
-    def place(self) -> None:
+    def install(self) -> None:
         """Rename the staged files into place."""
         for download, file, chunks in self._staged:
             try:

@@ -284,14 +284,14 @@ class _Pull:
     async def _install_batch(self, staged_batch: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
         if staged_batch.fsyncs_each:
-            await bridge.run(staged_batch.place)
+            await bridge.run(staged_batch.install)
             await bridge.run(staged_batch.folders.sync)
             await self._record_batch(staged_batch)
             return
         await self._sync_and_record_installed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
         self._installed_batches.append(staged_batch)
-        await bridge.run(staged_batch.place)
+        await bridge.run(staged_batch.install)
         await bridge.run_shielded(staged_batch.close)
 
     async def _sync_and_record_installed(self) -> None:
