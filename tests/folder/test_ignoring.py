@@ -112,7 +112,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
         who.sync(Options(exclude=("late",)))
         # As if the same patterns had meant `late` then, and mean `kept` now.
         with Ledger(who.ledger) as ledger:
-            ledger.journal.rules, ledger.journal.ignore_files = "", None
+            ledger.journal.patterns_digest, ledger.journal.ignore_files = "", None
         who.write(FILE_NAME, "kept/\n")
     a.delete("kept/x")
     for who in (a, b, a):

@@ -327,7 +327,7 @@ class Journal:
 
     # The rules that the last pass used
 
-    rules = NamedRecord("rules", TEXT_CODEC)
+    patterns_digest = NamedRecord("rules", TEXT_CODEC)
     """Digest of the patterns in the options."""
     ignore_files = NamedRecord("ignore-files", json_codec(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""

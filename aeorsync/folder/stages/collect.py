@@ -170,9 +170,9 @@ class ChangeCollector:
         self._rules = replace(self._rules, copies=ignore_files_first.copies(self._ledger))
         salt = self._rules.salt.hex()
         journal = self._ledger.journal
-        if journal.rules != salt:
+        if journal.patterns_digest != salt:
             with self._ledger.transaction():
-                journal.cursor, journal.rules = None, salt
+                journal.cursor, journal.patterns_digest = None, salt
                 state_reset.begin_fresh_start(self._ledger)
         self._needs_listing = journal.cursor is None
 
