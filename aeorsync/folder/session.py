@@ -200,7 +200,7 @@ class FolderSync:
             for path, copy in sorted(ledger.copies().items()):
                 copies.setdefault(copy.path, []).append(path)
             withheld = ledger.journal.withheld
-            waiting = ledger.journal.waiting  # older releases do not record it
+            waiting = ledger.journal.pending_count  # older releases do not record it
             return Status(
                 tuple(
                     Conflicted(path, tuple(copy_paths))
@@ -383,7 +383,7 @@ class FolderSync:
             pair.pending_paths -= {
                 one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY
             }
-        ledger.journal.waiting = len(pair.pending_paths)
+        ledger.journal.pending_count = len(pair.pending_paths)
 
     def _store_problems(self, outcome: Outcome, run: "_SyncRun") -> None:
         ledger, journal = self._open_pair.ledger, self._open_pair.ledger.journal

@@ -349,7 +349,7 @@ class Journal:
     """End of the last full pass, in milliseconds since the Unix epoch."""
     problems = NamedRecord("problems", json_codec(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""
-    waiting = NamedRecord("waiting", NUMBER_CODEC)
+    pending_count = NamedRecord("waiting", NUMBER_CODEC)
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", json_codec(list[Hold]))
     """A summary of `held` for each side."""
