@@ -230,7 +230,7 @@ class PassContext(msgspec.Struct):
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(durable=False):
             expected = self._expected_changes(sent, reply, states) if cursor is None else {}
-            journal.made.update({path: expected.get(path) for path in states})
+            journal.unreported_changes.update({path: expected.get(path) for path in states})
             self.record_scanned_as_synced(states)
             journal.unconfirmed_commits.remove([op])
             if cursor is not None:
@@ -244,7 +244,7 @@ class PassContext(msgspec.Struct):
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
-        recorded, expected = self.ledger.journal.made, dict[str, ChangeKind]()
+        recorded, expected = self.ledger.journal.unreported_changes, dict[str, ChangeKind]()
         for row in sent:
             now = states[row.path]
             if row.look is None or now is None:

@@ -171,7 +171,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
         assert client.asked[client.asked.index(f"commit of {MANY}") + 1] == then
         # The changes of the large commit are still fetched, without a full listing.
         await until(lambda: client.asked[-1] == "diff")
-        await until(lambda: not a.folder._open_pair.ledger.journal.made)
+        await until(lambda: not a.folder._open_pair.ledger.journal.unreported_changes)
         await until(lambda: isinstance(a.events[-1], PassEnded))
         assert "listing" not in client.asked
     await b.synced()

@@ -147,7 +147,7 @@ def discard_unreliable(
             journal.tombstones.clear()
         if is_old or reasons.remote_deletes_enabled:
             begin_fresh_start(ledger, trusts_dates=not is_old)
-        journal.made.clear()
+        journal.unreported_changes.clear()
         ledger.clear_pending(path for path, _ in ledger.pending())
         journal.cursor = None
 

@@ -228,7 +228,7 @@ class RemoteChangeReader:
         with self._ledger.transaction(durable=False):
             # Only a pending deletion can be reverted (`_is_recreated`).
             has_pending = self._ledger.has_pending()
-            self._journal.made.remove(found)
+            self._journal.unreported_changes.remove(found)
             self._record_root_state(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
@@ -327,7 +327,7 @@ class RemoteChangeReader:
         it has ever seen it. An unreported deletion forces a full listing.
         """
         gone = []
-        made = self._journal.made.all()
+        made = self._journal.unreported_changes.all()
         for path, what in made.items():
             if what is ChangeKind.EDITED:
                 self._report.unreported_edits.add(path)
@@ -336,7 +336,7 @@ class RemoteChangeReader:
             elif self._ledger.pending_at(path) is None:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
-        self._journal.made.remove(made.keys() - self._report.unreported_edits)
+        self._journal.unreported_changes.remove(made.keys() - self._report.unreported_edits)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
@@ -348,7 +348,7 @@ class RemoteChangeReader:
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):
             self._journal.remote_root_gone = True
-        self._journal.made.clear()
+        self._journal.unreported_changes.clear()
         self._ledger.clear_pending(stale)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone

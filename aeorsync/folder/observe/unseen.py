@@ -120,7 +120,7 @@ async def query_version_status(
     folders = {path for path, one in held.items() if not one.version}
     not_seen = held.keys() - current - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(
-        context.ledger.journal.made.remove, unreported_edits - not_seen
+        context.ledger.journal.unreported_changes.remove, unreported_edits - not_seen
     )  # edits that the server has seen
     for path in sorted(late):
         context.report_problem(path, ProblemReason.UNHEARD, _LATE)

@@ -115,16 +115,16 @@ def test_unknown_rows_of_a_newer_client_are_kept(ledger: Ledger) -> None:
 
 
 def test_the_journal_is_read_once_for_all_passes(ledger: Ledger) -> None:
-    ledger.journal.made.update({"a": ChangeKind.NEW, "b": ChangeKind.EDITED})
+    ledger.journal.unreported_changes.update({"a": ChangeKind.NEW, "b": ChangeKind.EDITED})
     ledger.close()
     with Ledger(ledger.path) as again:
         asked: list[str] = []
         again._db.set_trace_callback(asked.append)
         for _ in range(3):
             assert again.journal.cursor is None
-            assert len(again.journal.made) == 2
-            assert "a" in again.journal.made
-            again.journal.made.update({"a": ChangeKind.NEW})
+            assert len(again.journal.unreported_changes) == 2
+            assert "a" in again.journal.unreported_changes
+            again.journal.unreported_changes.update({"a": ChangeKind.NEW})
         assert len(asked) == 1
 
 
@@ -191,11 +191,11 @@ def test_the_cache_matches_the_disk_after_any_rollback(
                         case "cursor":
                             ledger.journal.cursor = value
                         case "made":
-                            ledger.journal.made.update(value)
+                            ledger.journal.unreported_changes.update(value)
                         case _:
-                            ledger.journal.made.clear()
+                            ledger.journal.unreported_changes.clear()
                 if is_undone:
                     raise ZeroDivisionError
             with Ledger(ledger.path, read_only=True) as disk:
                 assert ledger.journal.cursor == disk.journal.cursor
-                assert ledger.journal.made.all() == disk.journal.made.all()
+                assert ledger.journal.unreported_changes.all() == disk.journal.unreported_changes.all()
