@@ -153,7 +153,7 @@ class Ledger(LedgerFile):
         rows = self.select(text, self._row_key(path))
         return _to_synced_state(rows[0][1:]) if rows else None
 
-    def names(self, folder: str) -> list[str]:
+    def entry_names(self, folder: str) -> list[str]:
         """Return the names of the entries of a folder, conflict copies included."""
         text = "SELECT name FROM entries WHERE folder = ?1 UNION SELECT name FROM copies"
         rows = self.select(f"{text} WHERE folder = ?1", (self._directory_id(folder),))

@@ -286,7 +286,7 @@ class Scan:
             return
         since = self.clock.now_ns()
         try:
-            known = None if self._root.preserves_names else self.ledger.names(folder.path)
+            known = None if self._root.preserves_names else self.ledger.entry_names(folder.path)
             found = listing.read(folder.handle, known)
             digest = listing.digest(found, folder.handle, rules.salt)
         except OSError as error:
