@@ -181,7 +181,7 @@ class Ledger(LedgerFile):
         )
         return [(local.join(row[0], row[2]), _to_synced_state(row[2:])) for row in rows]
 
-    def count(self) -> int:
+    def count_files(self) -> int:
         """Return the number of synced files and symlinks. This reads all rows."""
         text = "SELECT count(*) FROM entries WHERE kind != ?"
         return int(self.select(text, (int(Kind.DIRECTORY),))[0][0])

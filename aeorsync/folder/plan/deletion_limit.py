@@ -414,7 +414,7 @@ class DeletionGuard:
         """Return the number of synced files, including those that this pass first finds equal."""
         settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
-        return self._ledger.count() + sum(
+        return self._ledger.count_files() + sum(
             self._ledger.synced_state(path) is None for path in equal
         )
 
@@ -580,7 +580,7 @@ class DeletionGuard:
                 earlier=len(decision.burst),
             )
         directory = posixpath.commonpath([hold.directory, *set(map(local.parent, paths))])
-        total = decision.total or hold.total or await bridge.run(self._ledger.count)
+        total = decision.total or hold.total or await bridge.run(self._ledger.count_files)
         count = len(decision.held)
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 

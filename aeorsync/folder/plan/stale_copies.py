@@ -353,7 +353,7 @@ class StaleCopyFinder:
         new = {
             path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)
         }
-        synced = self._context.ledger.count()
+        synced = self._context.ledger.count_files()
         has_shared = bool(synced or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
         # The limit of a folder that only uploads says nothing about deletions here.

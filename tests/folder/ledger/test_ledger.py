@@ -41,7 +41,7 @@ def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
         assert again.synced_state("nothing/here") is None
         assert list(again.synced_below("a")) == [("a/file", file()), ("a/link", link)]
         assert [path for path, _ in again.synced_below()] == ["a", "a/file", "a/link"]
-        assert again.count() == 2
+        assert again.count_files() == 2
 
 
 def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: Ledger) -> None:
