@@ -207,7 +207,7 @@ class Ledger(LedgerFile):
         """Have the next scan compare every entry of a folder."""
         self._clear_digests([self._directory_id(folder)])
 
-    def rows(self, folder: str, first: str = "", last: str | None = None) -> list[FingerprintRow]:
+    def fingerprints_in_range(self, folder: str, first: str = "", last: str | None = None) -> list[FingerprintRow]:
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
             return self.select(f"{_SELECT_FINGERPRINTS} >= ?", (self._directory_id(folder), first))

@@ -68,7 +68,7 @@ _BATCH: Final = 512
 _MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 Row: TypeAlias = tuple[Any, ...]
-"""A row of `Ledger.rows` without its name."""
+"""A row of `Ledger.fingerprints_in_range` without its name."""
 Known: TypeAlias = dict[str, Row]
 
 
@@ -384,7 +384,7 @@ class DirectoryComparison:
         for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
-            rows = self._ledger.rows(self._folder.path, first, last)
+            rows = self._ledger.fingerprints_in_range(self._folder.path, first, last)
             known = {row[0]: row[1:] for row in rows}
             yield from self._others(some, stats, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
