@@ -198,7 +198,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
             is_same = other.journal.root == str(context.root.id)
             found.update(
                 (local.name(path), _ANY_INODE if is_same else one.fingerprint.inode)
-                for path, one in other.copies().items()
+                for path, one in other.conflict_copies().items()
             )
     return found
 

@@ -197,7 +197,7 @@ class FolderSync:
         """Return the state of the folder, read from its ledger."""
         with nullcontext(self._pair.ledger) if self._pair else Ledger(self.ledger) as ledger:
             copies: dict[str, list[str]] = {path: [] for path in ledger.journal.conflicts.all()}
-            for path, copy in sorted(ledger.copies().items()):
+            for path, copy in sorted(ledger.conflict_copies().items()):
                 copies.setdefault(copy.path, []).append(path)
             withheld = ledger.journal.withheld
             waiting = ledger.journal.pending_count  # older releases do not record it

@@ -597,7 +597,7 @@ def _move_ledger_records(ledger: Ledger, old: str, new: str) -> None:
         return new + path[len(old) :] if local.is_inside(path, old) else path
 
     with ledger.transaction():
-        copies = ledger.copies()  # before they are forgotten with the folder
+        copies = ledger.conflict_copies()  # before they are forgotten with the folder
         # Versions belong to a path; the next pass learns those of the new one.
         known = [
             (named(path), replace(synced, base="", version=""))

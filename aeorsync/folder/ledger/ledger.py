@@ -240,7 +240,7 @@ class Ledger(LedgerFile):
             self._copies = None
             self.clear_digest(local.parent(path))
 
-    def copies(self) -> dict[str, ConflictCopy]:
+    def conflict_copies(self) -> dict[str, ConflictCopy]:
         """Return all conflict copies, by their paths."""
         with self.lock:
             self._clear_outdated_caches()
@@ -260,7 +260,7 @@ class Ledger(LedgerFile):
 
     def conflicted_paths(self) -> set[str]:
         """Return the paths that are known to be in conflict."""
-        return {copy.path for copy in self.copies().values()}.union(self.journal.conflicts.all())
+        return {copy.path for copy in self.conflict_copies().values()}.union(self.journal.conflicts.all())
 
     # Changes of the server that were not applied yet.
 

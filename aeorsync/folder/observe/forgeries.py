@@ -118,7 +118,7 @@ def _find_forged(
     """Return the reason for each forged path. Blocking."""
     forged = {}
     copies: dict[str, list[str]] = {}
-    for copy in ledger.copies().values():
+    for copy in ledger.conflict_copies().values():
         copies.setdefault(copy.path, []).append(copy.version)
     is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
     has_tombstones = bool(tombstones)

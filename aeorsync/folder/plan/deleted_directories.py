@@ -111,7 +111,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
     ]
     deleted = {step.path for step in plan.local_deletes}
     if directories and plan.conflict_updates:
-        deleted.update(at for at, copy in ledger.copies().items() if copy.path in deleted)
+        deleted.update(at for at, copy in ledger.conflict_copies().items() if copy.path in deleted)
     for path in sorted(directories, reverse=True):  # a directory comes after its contents
         deleted.remove(path)
         # An unreadable directory stays as it is; the scan reports it.

@@ -114,7 +114,7 @@ class Scan:
         self._seen: list[tuple[str, bytes]] = []
         self.ledger = ledger
         self.clock = clock
-        self.has_copies = bool(ledger.copies())
+        self.has_copies = bool(ledger.conflict_copies())
         self.temps: list[str] = []
         self.exclusions: dict[str, str] = {}
         self.unread: set[str] = set()
@@ -590,7 +590,7 @@ class DirectoryComparison:
                     ignored.append(below)
         if ignored and not self._rules.is_closed:
             ledger.forget(ignored)
-        for below, copy in ledger.copies().items():
+        for below, copy in ledger.conflict_copies().items():
             if local.is_inside(below, path):
                 yield from self._missing_copy(below, copy)
 

@@ -14,7 +14,7 @@ def test_conflict_copy_records_move_to_the_new_directory_name(tmp_path: Path) ->
         ledger.add_copy("docs/in/copy", ConflictCopy("docs/in/a", "v", "etag", b"hash", look))
         ledger.add_copy("other", ConflictCopy("a", "v", "etag", b"hash", look))
         _move_ledger_records(ledger, "docs", "Docs")
-        assert {path: copy.path for path, copy in ledger.copies().items()} == {
+        assert {path: copy.path for path, copy in ledger.conflict_copies().items()} == {
             "Docs/in/copy": "Docs/in/a",
             "other": "a",
         }
