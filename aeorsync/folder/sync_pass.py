@@ -244,7 +244,7 @@ class SyncPass:
         delete_obsolete_partials(pair.root, ledger, pair.transfers.downloads.__contains__)
         if pair.transfers.downloads:
             return
-        for part in ledger.parts():
+        for part in ledger.partial_downloads():
             if part.path in skipped:
                 ledger.remove_partial_download(part.path)
                 temps.append(local.join(local.parent(part.path), part.temp))

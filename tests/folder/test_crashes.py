@@ -145,5 +145,5 @@ def test_an_obsolete_partial_download_is_deleted_by_the_next_pass(world: World) 
         world.ledger.add_partial_download(PartialDownload(path, name, b""))
     world.ledger.add_pending({"awaited": b"what the server told"})
     delete_obsolete_partials(world.root, world.ledger, lambda path: path == "moving")
-    assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}
+    assert {part.path for part in world.ledger.partial_downloads()} == {"awaited", "moving"}
     assert {path.name for path in world.path.iterdir()} == {names["awaited"], names["moving"]}

@@ -154,7 +154,7 @@ class BatchTransfer:
 
     def _delete_partial_files(self, ledger: Ledger) -> None:
         """Delete partly fetched files: without the ledger, no later run can continue them."""
-        for part in ledger.parts():
+        for part in ledger.partial_downloads():
             with (
                 suppress(AeorError, OSError),
                 self._root.open_directory(parent(part.path)) as folder,

@@ -44,7 +44,7 @@ def clean_temp_files(
         A problem for each of the user's files that was restored under a different name.
     """
     problems: list[Problem] = []
-    kept = {local.join(local.parent(part.path), part.temp) for part in ledger.parts()}
+    kept = {local.join(local.parent(part.path), part.temp) for part in ledger.partial_downloads()}
     for path in found:
         temp = temp_names.parse(local.name(path))
         if temp is None or path in kept:
@@ -66,7 +66,7 @@ def delete_obsolete_partials(
 
     Downloads for which ``is_running`` returns true are kept.
     """
-    for part in ledger.parts():
+    for part in ledger.partial_downloads():
         if is_running(part.path) or ledger.pending_at(part.path) is not None:
             continue
         if temp_names.parse(part.temp) == TempName(root.tag, "s"):

@@ -265,7 +265,7 @@ class LargeDownload(_ChunkedDownload):
 
     def _open_partial_file(self, folder: Directory) -> _PartialFile:
         ledger, content = self.context.ledger, self.step.remote.content
-        part = next((part for part in ledger.parts() if part.path == self.path), None)
+        part = next((part for part in ledger.partial_downloads() if part.path == self.path), None)
         file = folder.reopen_staged(part.temp) if part else None
         partial_file = super()._open_partial_file(folder) if file is None else _PartialFile(file)
         try:

@@ -316,7 +316,7 @@ class Ledger(LedgerFile):
         """Forget a download that is complete or was abandoned."""
         self.write("DELETE FROM partials WHERE path = ?", [(path,)])
 
-    def parts(self) -> list[PartialDownload]:
+    def partial_downloads(self) -> list[PartialDownload]:
         """Return the downloads that were begun and not ended."""
         return [
             PartialDownload(*row)
