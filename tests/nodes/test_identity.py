@@ -233,7 +233,7 @@ def test_data_folder_inside_a_synced_folder_causes_a_warning(tmp_path: Path) -> 
     notes.mkdir()
     state = {"XDG_STATE_HOME": str(tmp_path / "state")}
     record = FolderRegistry(tmp_path / "state/aeorsync").new_record(notes, "cluster", "/notes")
-    record.make()
+    record.create_directory()
     record.write(StatusRecord(local=str(notes), url="http://a", path="/notes"))
     with NodeProcess(notes / "data.aeorsync", **state) as node:
         assert f"is inside the synced folder {notes}." in node.log

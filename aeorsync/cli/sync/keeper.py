@@ -369,7 +369,7 @@ class FolderRunner:
     def _prepare(self) -> None:
         """Create the folder and its record before the first sync."""
         try:
-            self._record.make()
+            self._record.create_directory()
             if not self._record.ledger.exists():
                 # Only before the first sync: later, a missing folder means an unmounted disk.
                 self._folder.local.mkdir(parents=True, exist_ok=True)
@@ -421,7 +421,7 @@ class FolderRunner:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
         if not self._how.dry_run:
             with suppress(OSError):
-                await bridge.run(self._record.make)
+                await bridge.run(self._record.create_directory)
         await self._status.write()
 
 

@@ -113,7 +113,7 @@ def store_key(place: FolderRecord, key: PrivateKey) -> None:
     try:
         if place.ledger.exists():
             place.forget()
-        place.make()
+        place.create_directory()
         write_key(place.folder, key)
     except OSError as error:
         text = f"cannot store the key in {place.folder}: {error.strerror}"

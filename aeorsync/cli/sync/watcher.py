@@ -239,7 +239,7 @@ class Watcher:
                 return False
             if self.retry.failure is not None:
                 with suppress(OSError):
-                    record.make()
+                    record.create_directory()
             is_responsible = self._heartbeat.claim(record.folder)
         if is_responsible:
             self._take_over_note()

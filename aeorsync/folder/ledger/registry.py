@@ -176,7 +176,7 @@ class FolderRecord:
         """The file of the ledger."""
         return self.folder / "ledger.sqlite3"
 
-    def make(self) -> None:
+    def create_directory(self) -> None:
         """Create the directory, for its owner only."""
         durable.make_folders(self.folder, mode=_DIRECTORY_MODE)
 

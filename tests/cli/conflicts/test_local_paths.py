@@ -29,7 +29,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (docs / "sub/a.txt").write_bytes(b"shown")
     (docs / f"sub/{COPY}").write_bytes(b"beside")
     place = FolderRegistry(tmp_path / "state/aeorsync").find_or_new(docs, "http://h:1", "/team")
-    place.make()
+    place.create_directory()
     note = StatusRecord(
         local=str(docs),
         url="http://h:1",

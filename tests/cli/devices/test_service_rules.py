@@ -175,7 +175,7 @@ def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
 ) -> None:
     folder = SyncFolder(tmp_path, RemoteLocation(URL, parse("/notes")))
     record = service_check.record_of(folder)
-    record.make()
+    record.create_directory()
     seconds, started_at = [0], [1]
 
     async def sleep(_: float) -> None:

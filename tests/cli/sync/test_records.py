@@ -23,7 +23,7 @@ def home(tmp_path: Path) -> Iterator[Path]:
 
 def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
     place = FolderRegistry(home / "state/aeorsync").new_record(home / "docs", url, "/docs")
-    place.make()
+    place.create_directory()
     place.write(StatusRecord(local=str(home / "docs"), url=url, path="/docs", state=state))
     place.ledger.touch()
     return place

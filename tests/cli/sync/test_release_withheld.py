@@ -23,7 +23,7 @@ PATHS = ["shop/.env", "shop/build", "shopping"]
 def place(tmp_path: Path) -> FolderRecord:
     (tmp_path / "docs").mkdir()
     place = FolderRegistry(tmp_path / "state/aeorsync").new_record(tmp_path / "docs", URL, "/docs")
-    place.make()
+    place.create_directory()
     problems = [StoredProblem(path, "withheld", "") for path in PATHS]
     place.write(
         StatusRecord(local=str(tmp_path / "docs"), url=URL, path="/docs", problems=problems)

@@ -19,7 +19,7 @@ PROBLEM = Problem("a", ProblemReason.NAME, "cannot be here")
 @pytest.fixture
 def place(tmp_path: Path) -> FolderRecord:
     place = FolderRecord(tmp_path / "place")
-    place.make()
+    place.create_directory()
     return place
 
 

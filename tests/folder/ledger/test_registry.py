@@ -16,7 +16,7 @@ def test_the_status_record_is_updated_even_on_a_full_disk(tmp_path: Path) -> Non
     full = replace(note, state=FolderState.PROBLEMS, problem_count=1000, problems=problems)
     with tmpfs(tmp_path / "small", "1m") as small:
         record = FolderRecord(small / "record")
-        record.make()
+        record.create_directory()
         record.write(note)
         fill(small / "others")
         record.write(full)

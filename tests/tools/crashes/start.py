@@ -187,7 +187,7 @@ def _acts(base: Path, number: int) -> list[Callable[[], object]]:
 
     return [
         login,
-        place.make,
+        place.create_directory,
         lambda: place.write(StatusRecord(local="/l", url="u", path="/", waiting=number)),
     ]
 
