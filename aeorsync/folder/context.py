@@ -247,7 +247,7 @@ class PassContext(msgspec.Struct):
         recorded, expected = self.ledger.journal.unreported_changes, dict[str, ChangeKind]()
         for row in sent:
             now = states[row.path]
-            if row.look is None or now is None:
+            if row.fingerprint is None or now is None:
                 # The server does not report a path that was created and deleted since the cursor.
                 if row.path in deleted and recorded.get(row.path) is not ChangeKind.NEW:
                     expected[row.path] = ChangeKind.DELETED
@@ -305,7 +305,7 @@ def synced_states_after_commit(
     )
     found: dict[str, SyncedState | None] = {}
     for row in sent:
-        is_link = row.look is not None and row.look[0] == Kind.SYMLINK
+        is_link = row.fingerprint is not None and row.fingerprint[0] == Kind.SYMLINK
         one = (links if is_link else files).get(row.path)
         base, version = (one.etag or "", one.version) if one else ("", "")
         found[row.path] = row.to_synced_state(base, version, is_racy=is_racy)

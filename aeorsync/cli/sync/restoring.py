@@ -186,7 +186,8 @@ class LocalFolder:
             with Ledger(copy) as ledger:
                 found.new = {at for at in found.planned if _is_new(ledger, self._relative(at))}
                 found.copies = {
-                    absolute(at): absolute(one.path) for at, one in ledger.conflict_copies().items()
+                    absolute(at): absolute(one.path)
+                    for at, one in ledger.conflict_copies().items()
                 }
                 found.problems = self._relevant_problems(ledger, outcome.problems)
 

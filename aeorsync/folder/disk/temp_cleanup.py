@@ -86,7 +86,9 @@ def _delete_or_restore(
         with suppress(OSError):  # it only wastes space, whereas a user's file would seem deleted
             os.unlink(name, dir_fd=folder.handle)
         return None
-    was = next((row for row in ledger.fingerprints_in_range(folder.path) if row[5] == seen.inode), None)
+    was = next(
+        (row for row in ledger.fingerprints_in_range(folder.path) if row[5] == seen.inode), None
+    )
     wanted = _FALLBACK_NAME if was is None else was[0]
     if was is not None and _is_redundant(folder, ledger, wanted, seen):
         os.unlink(name, dir_fd=folder.handle)

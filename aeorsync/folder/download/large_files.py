@@ -175,7 +175,9 @@ class _ChunkedDownload:
             set_metadata(folder, step, file)
             file.sync()
             interrupted.log_replacements(self.context.ledger, [step])
-            synced = writer.install_file(folder, step, file, local.pack_chunk_list(partial_file.chunks))
+            synced = writer.install_file(
+                folder, step, file, local.pack_chunk_list(partial_file.chunks)
+            )
             self._folders.sync()
         return synced
 

@@ -365,7 +365,9 @@ class Journal:
 
         self.unconfirmed_commits = PathRecords(texts, "sent", json_codec(list[SentChange]))
         """Commits without a response, by ID, with the states to record if they succeeded."""
-        self.unreported_changes = PathRecords(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
+        self.unreported_changes = PathRecords(
+            texts, "made", TextCodec(attrgetter("value"), ChangeKind)
+        )
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.replacing = PathRecords(texts, "placing", FLAG_CODEC)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""

@@ -207,7 +207,9 @@ class Ledger(LedgerFile):
         """Have the next scan compare every entry of a folder."""
         self._clear_digests([self._directory_id(folder)])
 
-    def fingerprints_in_range(self, folder: str, first: str = "", last: str | None = None) -> list[FingerprintRow]:
+    def fingerprints_in_range(
+        self, folder: str, first: str = "", last: str | None = None
+    ) -> list[FingerprintRow]:
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
             return self.select(f"{_SELECT_FINGERPRINTS} >= ?", (self._directory_id(folder), first))
@@ -260,7 +262,9 @@ class Ledger(LedgerFile):
 
     def conflicted_paths(self) -> set[str]:
         """Return the paths that are known to be in conflict."""
-        return {copy.path for copy in self.conflict_copies().values()}.union(self.journal.conflicts.all())
+        return {copy.path for copy in self.conflict_copies().values()}.union(
+            self.journal.conflicts.all()
+        )
 
     # Changes of the server that were not applied yet.
 

@@ -168,7 +168,7 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
     """The state to record for a path if its commit succeeds. See `local.SyncedState`."""
 
     path: str
-    look: tuple[int, int, int, int, int, bool] | None
+    fingerprint: tuple[int, int, int, int, int, bool] | None
     mtime_ns: int = 0
     content: bytes = b""
     chunks: bytes = b""
@@ -182,9 +182,9 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
 
         With ``is_racy`` the file may have changed since, so the next scan reads it again.
         """
-        if self.look is None:
+        if self.fingerprint is None:
             return None
-        fingerprint = Fingerprint(Kind(self.look[0]), *self.look[1:])
+        fingerprint = Fingerprint(Kind(self.fingerprint[0]), *self.fingerprint[1:])
         return SyncedState(
             fingerprint,
             self.mtime_ns,
@@ -199,12 +199,12 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
     def matches_remote(self, remote_state: RemoteState | LosingVersion) -> bool:
         """Whether a remote version is the version that was uploaded."""
         if (
-            self.look is None
-            or self.look[0] != remote_state.kind
+            self.fingerprint is None
+            or self.fingerprint[0] != remote_state.kind
             or remote_state.kind == Kind.DIRECTORY
         ):
             return False
-        ours = self.content, self.mtime_ns, self.look[5]
+        ours = self.content, self.mtime_ns, self.fingerprint[5]
         return ours == (remote_state.content, remote_state.mtime_ns, remote_state.executable)
 
 

@@ -84,7 +84,7 @@ def match_sent_change(
     is_other = remote_state is None or synced is None or remote_state.version != synced.version
     if (
         is_other
-        and any(row.look is None for row in rows)
+        and any(row.fingerprint is None for row in rows)
         and context.root.fingerprint(path) is not None
     ):
         context.ledger.forget([path])

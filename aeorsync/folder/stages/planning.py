@@ -181,7 +181,9 @@ class _PlanBuilder:
 
         A partial pass may not have scanned these copies.
         """
-        copies = {at: copy for at, copy in self._ledger.conflict_copies().items() if at not in known}
+        copies = {
+            at: copy for at, copy in self._ledger.conflict_copies().items() if at not in known
+        }
         rows = dict(pending) if copies else {}
         for at, copy in copies.items():
             shown = remote.decode(rows.get(copy.path, b""))

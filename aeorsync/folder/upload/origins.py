@@ -221,7 +221,8 @@ def _find_refilled_directories(ledger: Ledger, plan: Plan, gone: Collection[str]
     return {
         directory
         for directory in both
-        if directory and all(local.join(directory, one) in gone for one in ledger.entry_names(directory))
+        if directory
+        and all(local.join(directory, one) in gone for one in ledger.entry_names(directory))
     }
 
 

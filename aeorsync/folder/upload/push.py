@@ -434,7 +434,8 @@ class _Push:
         if self._cursor is not None:
             return
         # The cursor lies before this commit, so an older copy of the server, which lacks the
-        # commit, accepts it, too. By `Journal.unreported_changes` the next pass finds out what is missing.
+        # commit, accepts it, too. By `Journal.unreported_changes` the next pass finds out what is
+        # missing.
         context.remaining.has_remote_changes = True
         # Conflicts are checked again: if an earlier run was killed before it recorded the same
         # version, nothing has changed on the server, and it reports nothing.

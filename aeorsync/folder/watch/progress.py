@@ -90,7 +90,10 @@ class ProgressMeter:
             await asyncio.sleep(EVERY_S)
             for phase, queue in self._queues():
                 if queue:
-                    done, size = sum(one.bytes_done for one in queue), sum(one.size for one in queue)
+                    done, size = (
+                        sum(one.bytes_done for one in queue),
+                        sum(one.size for one in queue),
+                    )
                     self._report(Progress(phase, 0, len(queue), done, size))
             self._report_waiting()
 

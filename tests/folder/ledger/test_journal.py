@@ -198,4 +198,7 @@ def test_the_cache_matches_the_disk_after_any_rollback(
                     raise ZeroDivisionError
             with Ledger(ledger.path, read_only=True) as disk:
                 assert ledger.journal.cursor == disk.journal.cursor
-                assert ledger.journal.unreported_changes.all() == disk.journal.unreported_changes.all()
+                assert (
+                    ledger.journal.unreported_changes.all()
+                    == disk.journal.unreported_changes.all()
+                )
