@@ -4,8 +4,7 @@
 2. If several processes share the store, the writer thread acquires the write lock and notifies the
    listeners of the other processes' commits.
 3. The thread takes all queued operations (at most `_MAX_GROUP_SIZE`) and runs each on one shared
-draft. An
-   operation that raises leaves no edits, and only its own future fails.
+   draft. An operation that raises leaves no edits, and only its own future fails.
 4. The thread commits the draft once, calls the listeners, then resolves the futures.
 
 A caller that only needs the commits of other processes does not wait for these steps
