@@ -41,9 +41,10 @@ _DATABASE = "meta.sqlite3"
 _MOVED = "moved"
 """The file that records the data's new location. It applies once the database is renamed."""
 _KEY_REMEDY = (
-    "nothing was changed. Put it back from a backup, or copy it from another node of the "
-    "cluster: aeorsync key export there, aeorsync key import here. If it is lost for good, "
-    "continue with all files as a cluster of its own: aeorsync leave -D DATA"
+    "nothing was changed. Restore the file from a backup, or copy it from another node of "
+    "the cluster: aeorsync key export there, aeorsync key import here. If the key is "
+    "permanently lost, keep all files and continue as a separate cluster: aeorsync leave -D "
+    "DATA"
 )
 _KNOWN_FILES = {
     _UNSHOWN,
@@ -132,14 +133,14 @@ class DataFolder:
             with suppress(OSError):  # access errors are reported below
                 if link.is_symlink() and not link.exists():
                     raise _not_yet(
-                        f"{link} points to {link.readlink()}, which does not exist; nothing was"
-                        " changed. Make it, or mount its disk"
+                        f"{link} points to {link.readlink()}, which does not exist; nothing "
+                        "was changed. Create it, or mount its disk"
                     )
         if not is_there:
             if not path.parent.is_dir():
                 raise _not_yet(
-                    f"{path.parent} does not exist; make it, mount its disk, or choose another"
-                    " folder"
+                    f"{path.parent} does not exist; create it, mount its disk, or choose "
+                    "another folder"
                 )
             if not os.access(path.parent, os.W_OK | os.X_OK):
                 raise _unusable_data_error(f"{path.parent} cannot be written to by this user")
@@ -147,13 +148,13 @@ class DataFolder:
         if not path.is_dir():
             raise _unusable_data_error(f"{path} is not a folder; choose another with -D")
         if os.statvfs(path).f_flag & os.ST_RDONLY:
-            raise _not_yet(f"{path} is on a file system that can only be read")
+            raise _not_yet(f"{path} is on a read-only file system")
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
             raise _unusable_data_error(f"{path} cannot be written to by this user")
         names = {entry.name for entry in path.iterdir()}
         if names and not names & _KNOWN_FILES:
             raise _unusable_data_error(
-                f"{path} holds other files; choose a new or an empty folder with -D"
+                f"{path} contains other files; choose a new or an empty folder with -D"
             )
         self._check_whole()
 
@@ -171,17 +172,17 @@ class DataFolder:
                 if (self.path / "ledger.sqlite3").exists():
                     raise self.shared_store_error()
                 raise _unusable_data_error(
-                    f"no node has its data in {self.path}; nothing was changed. Name the folder"
-                    " that the node was started with: -D FOLDER"
+                    f"no node has its data in {self.path}; nothing was changed. Specify the "
+                    "folder that the node was started with: -D FOLDER"
                 )
         self.check()
 
     def shared_store_error(self) -> StartupError:
         """Return the error for a command that needs the data, which is in a shared store."""
         return _unusable_data_error(
-            "the data of this node is in PostgreSQL and S3, not in a folder: ask the running node"
-            " instead, by POST /system/gc, /system/tasks/verify, /versions/export or"
-            " /versions/import; its keys are in its identity file"
+            "the data of this node is in PostgreSQL and S3, not in a folder: send a request "
+            "to the running node instead, with POST /system/gc, /system/tasks/verify, "
+            "/versions/export or /versions/import; its keys are in its identity file"
         )
 
     def _check_whole(self) -> None:
@@ -192,13 +193,13 @@ class DataFolder:
         with suppress(FileNotFoundError):
             location = (self.path / _MOVED).read_text("utf-8")
             raise _unusable_data_error(
-                f"the data that was in {self.path} has been moved to {location}; start the node"
-                " there, and name another folder by -D"
+                f"the data that was in {self.path} has been moved to {location}; start the "
+                "node there, and specify another folder with -D"
             )
         if any(pack.stat().st_size > len(MAGIC) for pack in packs.glob("*.pack")):
             word = "empty" if database.exists() else "gone"
             raise _unusable_data_error(
-                f"{database} is {word}, and the files beside it are those of a node; {REMEDY}"
+                f"{database} is {word}, but the folder contains a node's data; {REMEDY}"
             )
 
     def give_up(self, place: str) -> None:
@@ -218,7 +219,9 @@ class DataFolder:
             self.path.mkdir(mode=0o700, exist_ok=True)
             sync_folder(self.path.absolute().parent)
         except OSError as error:
-            raise _unusable_data_error(f"{self.path} cannot be made: {error.strerror}") from error
+            raise _unusable_data_error(
+                f"{self.path} cannot be created: {error.strerror}"
+            ) from error
 
     @property
     def has_key(self) -> bool:
@@ -234,14 +237,14 @@ class DataFolder:
             text = f"{path} cannot be read: {error.strerror}; {_KEY_REMEDY}"
             raise _unusable_data_error(text) from error
         except (UnicodeDecodeError, BadRequestError) as error:
-            text = f"{path} holds no signing key, or a damaged one; {_KEY_REMEDY}"
+            text = f"{path} does not contain a valid signing key; {_KEY_REMEDY}"
             raise _unusable_data_error(text) from error
 
     def missing_key(self) -> StartupError:
         """Return the error for a node whose signing key is missing."""
         return _unusable_data_error(
-            f"{self.path / 'signing.key'} is gone; {_KEY_REMEDY}. If the node has its keys in an"
-            " identity file, name that: --auth file://PATH"
+            f"{self.path / 'signing.key'} is missing; {_KEY_REMEDY}. If the node has its keys "
+            "in an identity file, specify that file: --auth file://PATH"
         )
 
     @staticmethod
@@ -267,8 +270,9 @@ class DataFolder:
             return None
         except (OSError, msgspec.MsgspecError, UnicodeDecodeError, AeorError) as error:
             text = (
-                f"{path} cannot be read; nothing was changed. It holds a join that was granted"
-                " and not carried out: remove it, and join again with --join and --join-token"
+                f"{path} cannot be read; nothing was changed. The file records a join that "
+                "was granted but not completed: remove it, and join again with --join and "
+                "--join-token"
             )
             raise _unusable_data_error(text) from error
         return granted
@@ -296,11 +300,11 @@ def read_identity(path: Path) -> Identity | None:
 def missing_identity(path: Path) -> NotYetError:
     """Return the error for a node whose identity file is missing."""
     return _not_yet(
-        f"{path} is not there, and the data is that of a node; nothing was changed. With new"
-        " keys it would be in a cluster of its own. If the file lies on a volume, see that this is"
-        " mounted; or put the file back from a backup, or from another machine that has it. To"
-        " make one from a signing key: aeorsync key import FILE -D DATA"
-        f" --auth {shlex.quote(f'file://{path}')}"
+        f"{path} does not exist, but the data belongs to an existing node; nothing was "
+        "changed. With new keys, the node would form a separate cluster. If the file is on a "
+        "volume, check that the volume is mounted; or restore the file from a backup, or "
+        "from another machine that has it. To create the file from a signing key: aeorsync "
+        f"key import FILE -D DATA --auth {shlex.quote(f'file://{path}')}"
     )
 
 

@@ -75,10 +75,11 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
             return
         if not is_expected(repository, key):
             raise StartupError(
-                f"{file} has the signing key {key.fingerprint}, and the data is that of cluster"
-                f" {names[0]}; nothing was changed. Put the right file back. Or have the node go"
-                f" on with this key, which cuts off logins and peers of {names[0]}, by the same"
-                f" -D and --auth: aeorsync key import {shlex.quote(str(file))}",
+                f"{file} has the signing key {key.fingerprint}, but the data belongs to "
+                f"cluster {names[0]}; nothing was changed. Restore the correct file. To "
+                "continue with this key instead, which invalidates the logins and peers of "
+                f"{names[0]}, run this with the same -D and --auth: aeorsync key import "
+                f"{shlex.quote(str(file))}",
                 DATA_UNUSABLE,
             )
         others = [name for name in names if name != key.fingerprint]

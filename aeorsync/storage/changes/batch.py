@@ -169,7 +169,7 @@ def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> No
     seen = entry.context if entry is not None else ()
     if any(not covers(seen, dot) and batch.known.get(dot[0], 0) < dot[1] for dot in change.base):
         raise StaleError(
-            f"{change.path} is not here yet in the version given as its base; nothing was "
+            f"the base version of {change.path} has not reached this node yet; nothing was "
             "changed, try again"
         )
 
@@ -284,4 +284,4 @@ def _build_result(
 
 
 def _stale_base_error(path: TreePath) -> PreconditionError:
-    return PreconditionError(f"{path} was changed since its base; nothing was changed")
+    return PreconditionError(f"{path} was changed since its base version; nothing was changed")

@@ -51,11 +51,13 @@ def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
     live = entry if draft.live(path) is not None else None
     current = None if live is None else live.context
     if conditions.if_match is not None and not _is_among(current, conditions.if_match):
-        raise PreconditionError(f"{path} is not the version If-Match names; nothing was changed")
+        raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
     if conditions.if_none_match is not None and _is_among(current, conditions.if_none_match):
-        raise PreconditionError(f"{path} exists as If-None-Match names; nothing was changed")
+        raise PreconditionError(f"{path} exists and matches If-None-Match; nothing was changed")
     if since is not None and live is not None and (live.changed is None or live.changed > since):
-        raise PreconditionError(f"{path} changed since then; nothing was changed, read it again")
+        raise PreconditionError(
+            f"{path} was modified after the given time; nothing was changed, read it again"
+        )
     return entry
 
 

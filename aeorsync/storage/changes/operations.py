@@ -209,7 +209,7 @@ def make_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: 
     apply only to a new folder.
     """
     if path == ROOT:
-        raise BadRequestError("the root is always there")
+        raise BadRequestError("the root always exists")
     old = draft.live(path)
     if is_leaf(old):
         raise ConflictError(f"{path} is a file")
@@ -240,7 +240,7 @@ def delete(
     if is_leaf(visible) and means_folder and has_visible_entries(draft, path, access):
         visible = None
     if not (is_leaf(visible) or recursive) and has_visible_entries(draft, path, access):
-        text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
+        text = "is not empty; to delete it with its contents: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
     keys = draft.inside(path) if recursive and not is_leaf(visible) else []
     inside = permitted_paths(keys, access, Op.DELETE)
@@ -336,7 +336,7 @@ def _check_source_and_destination(
     if is_inside(to, path):
         raise BadRequestError(f"{path} cannot be {done} into itself")
     if replaces and is_inside(path, to):
-        raise BadRequestError(f"{path} cannot replace a folder that it is in")
+        raise BadRequestError(f"{path} cannot replace a folder that contains it")
 
 
 def _clear_destination(

@@ -69,7 +69,7 @@ def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
         raise ConflictError(f"{version_id} is the winning version of {path}; pick another instead")
     given_up = next((loser for loser in visible.losers if loser.id == version_id), None)
     if given_up is None:
-        raise NotFoundError(f"{path} has no version {version_id} to give up")
+        raise NotFoundError(f"{path} has no version {version_id} to discard")
     left = [loser for loser in visible.losers if loser is not given_up]
     return keep_rest(draft, path, entry, [visible.winner, *left])
 
@@ -160,7 +160,9 @@ def _save_copies(
             own = next_numbered_name(name, taken)
         target = _build_sibling_path(path, own)
         if not access.may(target, Op.CREATE):
-            raise NotFoundError(f"{target} cannot be made with this key; nothing was changed")
+            raise NotFoundError(
+                f"{target} cannot be created with this API key; nothing was changed"
+            )
         require_move(draft, path, target, access)
         if own in taken:
             raise ConflictError(f"{target} exists already; nothing was changed")

@@ -59,7 +59,9 @@ class StoredResponse(NamedTuple):
         """
         before = kept.get(self.name)
         if before is not None and self.holds(before):
-            raise StaleError("this request was carried out just now; send it again")
+            raise StaleError(
+                "this request has just been executed; send it again to get the response"
+            )
 
 
 class Intent(msgspec.Struct, frozen=True, gc=False):

@@ -96,8 +96,8 @@ class SweepGuard:
         added = {one for one in added if self._proven.get(one) != self._sweeps}
         if added and (fresh := added - draft.list_prior_contents()) and not self.touch(fresh):
             raise UnavailableError(
-                "some of these bytes were collected as garbage before they were committed;"
-                " nothing was changed; send them again"
+                "some of this data was garbage-collected before it was committed; nothing "
+                "was changed; upload it again"
             )
         if len(self._proven) > _MAX_PROVEN:
             for content in list(islice(list(self._proven), _MAX_PROVEN // 2)):

@@ -130,7 +130,7 @@ def _build_manifest(
         # largest excess of a run that ends here. A run with a negative excess is dropped.
         excess = max(excess, 0) + DENSITY - size
         if excess > SLACK * DENSITY:
-            raise refusal(plan.path, "it is cut into more chunks than any file needs")
+            raise refusal(plan.path, "the file is split into too many chunks for its size")
         references.add(name, size)
     if plan.size not in (None, total):
         raise refusal(plan.path, f"the chunks have {total} bytes, not {plan.size}")
@@ -141,7 +141,7 @@ def _build_manifest(
 def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
     """Return the error that lists the chunks which the client has to upload first."""
     listed = [name.hex() for name in names[:_MAX_NAMED]]
-    text = f"{len(names)} of its chunks are not here; send them first"
+    text = f"{len(names)} of its chunks are missing on this node; upload them first"
     return refusal(path, text, missing=listed)
 
 
@@ -161,7 +161,7 @@ def _content(
         except LostChunkError as error:
             raise missing_chunks_error(plan.path, sorted(error.chunks)) from error
     if claimed_hash not in (None, found.hash):
-        raise refusal(plan.path, "the chunks do not add up to the content_hash")
+        raise refusal(plan.path, "the chunks do not match the content_hash")
     return found
 
 

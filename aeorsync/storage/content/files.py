@@ -224,7 +224,7 @@ class FileReader:
         """
         # `hash_of` checks each chunk, so it finds and quarantines the damaged one.
         if not self.matches_content_hash(content) and self.hash_of(content) != content.hash:
-            raise CorruptError("the chunks of a file do not add up to its content hash")
+            raise CorruptError("the chunks of a file do not match its content hash")
 
     def hash_of(self, content: Content) -> bytes:
         """Compute the hash of a file's bytes, checking each chunk; ``content.hash`` is ignored."""

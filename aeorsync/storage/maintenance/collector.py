@@ -81,8 +81,8 @@ NEVER_MS = 1 << 62
 _COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
-_CHANGES = "it changes which nodes keep what; the rest goes next time"
-_UNREAD = "a pack has chunks that cannot be read now; it stays until they are mended"
+_CHANGES = "the placement of files changed; the next collection removes the remaining garbage"
+_UNREAD = "a pack has unreadable chunks; the pack is kept until they are repaired"
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ class Collector:
         or the disk failed; only garbage was swept).
         """
         if not self._turn.acquire(blocking=False):
-            raise BusyError("a garbage collection is under way; wait until it has ended")
+            raise BusyError("a garbage collection is already running; wait until it has finished")
         try:
             now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space
             is_limited = self._repository.placement.is_limited
@@ -345,7 +345,10 @@ class _CollectionRun:
         """In the writer thread: mark the latest changes; return whether sweeping is allowed."""
         self._catch_up()
         if self._has_old_readers():
-            self._held_back = "an older state is still being read; the rest goes next time"
+            self._held_back = (
+                "an older state is still being read; the next collection removes the "
+                "remaining garbage"
+            )
             return False
         if not self.terms.released.holds_for(self.repository.placement.digest):
             self._held_back = _CHANGES

@@ -251,9 +251,9 @@ def describe(repository: Repository, now_ms: int) -> str | None:
             "The disk is too full for some uploads. It keeps the last good version of "
             f"{_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
             "files were damaged, restore them first: aeorsync history FOLDER. If they are "
-            "rewritten on purpose, as backups are, give up their old versions: aeorsync "
-            'policies set FOLDER --keep-versions 0. For other ways, see "The disk is full" '
-            "in docs/troubles.md."
+            "rewritten on purpose, as backups are, discard their old versions: aeorsync "
+            'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
+            'full" in docs/troubles.md.'
         )
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()

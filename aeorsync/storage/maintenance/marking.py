@@ -95,7 +95,7 @@ class Marking:
 
     def record_missing_root(self, name: str) -> None:
         """Record as damage that a previously complete tree has lost its root."""
-        self.damage = self.damage or f"{name} is not whole here: its root is missing"
+        self.damage = self.damage or f"{name} is incomplete on this node: its root is missing"
 
     def _add_tree(self, root: bytes, tolerant: str | None) -> None:
         waiting = [root]
@@ -108,7 +108,9 @@ class Marking:
             except CorruptError as error:
                 if tolerant is None:
                     raise
-                self.damage = self.damage or f"{tolerant} is not whole here: {error.message}"
+                self.damage = (
+                    self.damage or f"{tolerant} is incomplete on this node: {error.message}"
+                )
                 continue
             self.nodes.add(name)
             self._check()

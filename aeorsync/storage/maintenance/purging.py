@@ -46,10 +46,10 @@ from aeorsync.wire.purges import BYTES_DEFERRED
 HELP_MS: Final = 60_000
 """How long other nodes wait for the originating node to rewrite the snapshots."""
 _BATCH: Final = 1000
-_DELETIONS: Final = "the deletions have not all arrived there"
-_FORGETTING: Final = "its past is being removed"
-_REWRITING: Final = "the snapshots are being written anew"
-_COLLECTING: Final = "its bytes are being removed"
+_DELETIONS: Final = "some deletions have not reached the node yet"
+_FORGETTING: Final = "the version history is being removed"
+_REWRITING: Final = "the snapshots are being rewritten"
+_COLLECTING: Final = "the content is being removed"
 
 Record: TypeAlias = Snapshot | Fork
 
@@ -171,7 +171,7 @@ class PurgeWorker:
                 continue
             if not self._repository.has_trees(record.trees):
                 self._awaited.add(record.trees)
-                awaited = f"{describe_trees(record)} is not all there yet"
+                awaited = f"{describe_trees(record)} has not fully reached the node yet"
                 continue
             has = partial(has_traces, view, record, purge.path, purge.seen, current=purge.current)
             if not has():

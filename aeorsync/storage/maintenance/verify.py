@@ -194,7 +194,7 @@ class _VerificationRun:
         for kept in sorted(trees, key=self._may_be_absent):
             self._absent = set() if self._may_be_absent(kept) else None
             if self._absent is None and self._store.missing_nodes([kept.root]):
-                self.found.add("snapshot", None, "its tree is not here", kept.name)
+                self.found.add("snapshot", None, "its tree is missing on this node", kept.name)
                 continue
             for key, data in self._walk(kept.root, kept.name):
                 self._check(key, data, kept.name, is_grave=kept.is_tombstone_tree)
@@ -268,7 +268,11 @@ class _VerificationRun:
             return
         sight = visible_versions(entry)
         if sight.is_live == is_grave:
-            word = "live among deletions" if is_grave else "a deletion among what is live"
+            word = (
+                "a live entry in the tombstone tree"
+                if is_grave
+                else "a tombstone in the live tree"
+            )
             self.found.add("entry", path, f"it is {word}", where)
         if where == CURRENT and sight.losers and key not in self._conflicts:
             self.found.add("conflict", path, "is in conflict but missing from the conflict list")
@@ -354,7 +358,7 @@ class _VerificationRun:
                 last = row.seq
         head = self._view.head
         if last is not None and last < head.seq:
-            self.found.add("feed", None, f"it ends at {last} and the head at {head.seq}")
+            self.found.add("feed", None, f"the feed ends at {last}, but the head is at {head.seq}")
 
     # Repair and final report
 
@@ -410,6 +414,6 @@ def _describe_range(place: TreePosition) -> str:
     first = (
         "the first entry"
         if place.after is None
-        else f"what follows {format_tree_key(place.after)}"
+        else f"the entry after {format_tree_key(place.after)}"
     )
     return f"from {first} to {format_tree_key(place.last)}"

@@ -148,7 +148,9 @@ class Accounts:
                 raise NotFoundError("there is no such user, or they were deactivated")
             made = delegation.inherit_parent_limits(record, self._maker(keys, maker))
             if len(made.to_json()) > MAX_NEW:
-                text = "the rules, and those of the keys it comes from, are too long"
+                text = (
+                    "the rules of this key, combined with those of its parent keys, are too long"
+                )
                 raise BadRequestError(text)
             keys.put(str(made.key_id), made)
             return made
@@ -273,7 +275,7 @@ class Accounts:
             return None
         maker = self._given_by_id(key_id) or keys.get(str(key_id))
         if maker is None or not maker.is_usable(keys.draft.now_ms):
-            raise NotFoundError("the key it is made with has been revoked")
+            raise NotFoundError("the parent key has been revoked")
         return maker
 
     def _check_key_limit(self, new: KeyRecord) -> None:
@@ -285,14 +287,14 @@ class Accounts:
         ]
         if sum(new.user_id != ROOT or bool(record.bounds) for record in keys) >= MAX_KEYS:
             raise ConflictError(
-                f"there are {MAX_KEYS} keys of this user; those that expired or were revoked are"
-                f" forgotten after {KEPT_MS // DAY_MS} days"
+                f"this user already has {MAX_KEYS} keys; expired and revoked keys are removed "
+                f"after {KEPT_MS // DAY_MS} days"
             )
 
     def _require_stored(self, key_id: UUID) -> None:
         if self._given_by_id(key_id) is not None:
             raise ConflictError(
-                "this key is kept in the identity file of this node; change it there"
+                "this key is stored in the identity file of this node; change it there"
             )
 
     def _given_by_id(self, key_id: UUID) -> KeyRecord | None:
@@ -415,7 +417,7 @@ def _require_free_name(found: RecordEditor[UserRecord], wanted: UserRecord) -> N
         if other.user_id != wanted.user_id and normalize_username(
             other.username
         ) == normalize_username(wanted.username):
-            raise ConflictError(f"there is a user {other.username} already; nothing was changed")
+            raise ConflictError(f"the user {other.username} already exists; nothing was changed")
 
 
 class LoginSessions:

@@ -68,9 +68,9 @@ def parse_facts(data: bytes) -> NodeFacts:
     try:
         record = msgspec.json.decode(data, type=_Record)
     except UNREADABLE as error:
-        raise BadRequestError("a node's facts cannot be read") from error
+        raise BadRequestError("a node's metadata cannot be read") from error
     if not record.name or not all(map(is_label, (record.name, record.version, record.zone or ""))):
-        raise BadRequestError("a node's facts cannot be shown")
+        raise BadRequestError("a node's metadata contains text that cannot be displayed")
     is_known = record.topology in {*Topology}
     return NodeFacts(
         name=record.name,

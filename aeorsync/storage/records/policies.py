@@ -125,12 +125,12 @@ class Policies:
             path = _path(stated)
             sight = draft.live(path)
             if sight is None and len(draft.inside(POLICIES)) >= MAX_POLICIES:
-                raise ConflictError(f"{MAX_POLICIES} folders have a policy, which is the most")
+                raise ConflictError(f"{MAX_POLICIES} folders have a policy, which is the maximum")
             old = None if sight is None else self._read(sight) or self._last.get(name(path))
             if sight is not None and old is None:
                 raise ConflictError(
-                    f"what holds in {folder} cannot be read on this node; nothing was changed. Say"
-                    " it at another node, or remove that policy first"
+                    f"the policy of {folder} cannot be read on this node; nothing was "
+                    "changed. Set the policy on another node, or remove it first"
                 )
             new = msgspec.structs.replace(old or Policy(folder=stated), **said)
             check_writer_policies(_table_of(draft.view, [*table.configured.values(), new]))
@@ -175,7 +175,7 @@ class Policies:
             policy = None if child.sight is None else self._read(child.sight)
             if policy is None:
                 unreadable.append(record)
-                _log.warning("a policy cannot be read; what it said before holds", name=record)
+                _log.warning("a policy cannot be read; its previous value applies", name=record)
                 policy = self._last.get(record)
             if policy is not None and child.path == _path(policy.folder):
                 found[record] = policy

@@ -58,7 +58,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
         try:
             return msgspec.json.decode(body, type=cls)
         except UNREADABLE as error:
-            raise BadRequestError("The use of a public link cannot be read.") from error
+            raise BadRequestError("The usage record of a public link cannot be read.") from error
 
     def to_json(self) -> bytes:
         """Return the record as JSON."""
@@ -223,11 +223,15 @@ def check_link_limits(link: PublicLink, use: LinkUse) -> None:
     limit is exceeded, and `TooLargeError` if an upload limit is exceeded.
     """
     if link.downloads is not None and use.downloads > link.downloads:
-        raise EndedError("this link has had its last download; ask whoever sent it")
+        raise EndedError(
+            "this link has reached its download limit; contact the person who sent it"
+        )
     if link.hand_in and use.size > link.space:
-        raise TooLargeError("this is more than may be handed in here; ask whoever sent the link")
+        raise TooLargeError(
+            "this upload exceeds the size limit of the link; contact the person who sent it"
+        )
     if use.handed_in + use.folders > link.max_entries:
-        raise TooLargeError("no more files may be handed in here; ask whoever sent the link")
+        raise TooLargeError("this link accepts no more files; contact the person who sent it")
 
 
 def is_withheld(view: View, shared: str, path: TreePath, version: Version | None) -> bool:

@@ -65,7 +65,7 @@ _MAX_TEXT: Final = 1000
 _DIGITS: Final = 32
 _OWN_STATUS_VERSIONS: Final = Notes("purges", TEXT)
 """Maps a purge id to the id of the last status version that this database wrote."""
-_RESTORED_STATUS: Final = "its data may be from before that, so it looks again"
+_RESTORED_STATUS: Final = "the node's data may predate the purge, so the node is checking again"
 
 
 class _OldVersions(msgspec.Struct, frozen=True):
@@ -217,7 +217,7 @@ def purge_and_record(
 def changed_since(path: TreePath) -> PreconditionError:
     """Return the error for a path that has changed since its purge was previewed."""
     return PreconditionError(
-        f"{path} was changed since you saw what is there; nothing was removed: look again"
+        f"{path} was changed since the preview; nothing was removed: preview the purge again"
     )
 
 
@@ -270,5 +270,5 @@ def parse_purge(data: bytes) -> tuple[Vector, Current]:
         raise BadRequestError("the record of a purge cannot be read") from error
     seen, current = (record, None) if isinstance(record, tuple) else (record.seen, record.current)
     if not is_vector(seen):
-        raise BadRequestError("the record of a purge names no versions")
+        raise BadRequestError("the record of a purge lists no valid versions")
     return seen, current

@@ -82,9 +82,9 @@ class Revocations:
             self._shown[node_id] = max(shown, self._shown.get(node_id, 0))
         if any(revokes(one, shown) for one in self.all()):
             error = RevokedError(
-                f"the certificate of node {node_id} was revoked, and nothing is exchanged with it."
-                " To let it in again, remove node.pem from its data folder, and restart it with"
-                " --tls auto"
+                f"the certificate of node {node_id} was revoked, so no data is exchanged with "
+                "that node. To readmit the node, remove node.pem from its data folder, and "
+                "restart it with --tls auto"
             )
             error.details["revoked_until"] = self._until(node_id)
             raise error

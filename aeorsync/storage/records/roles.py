@@ -113,7 +113,7 @@ class Roles:
             return None
         by = "its settings" if "reject_local_writes" in role.given else "the cluster"
         return (
-            f"this node takes no changes from clients (reject_local_writes, said by {by}); "
+            f"this node rejects changes from clients (reject_local_writes, set by {by}); "
             "nothing was changed; write to another node"
         )
 
@@ -132,7 +132,7 @@ class Roles:
                 if getattr(given, field) is not None:
                     raise ConflictError(
                         f"node {node_id} was started with --{field.replace('_', '-')}, which "
-                        "wins; change it there. Nothing was changed"
+                        "takes precedence; change it there. Nothing was changed"
                     )
             old = self._at(draft, _path(node_id))
             self._put(draft, _path(node_id), msgspec.structs.replace(old, **said))

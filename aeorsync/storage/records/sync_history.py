@@ -245,7 +245,10 @@ class SyncHistory:
     def _warn_once(self, error: sqlite3.Error) -> None:
         if not self._is_silent:
             self._is_silent = True
-            _log.warning("ledger: a record of a cycle was lost, nothing else", reason=str(error))
+            _log.warning(
+                "sync history: the record of a cycle was lost; no other data is affected",
+                reason=str(error),
+            )
 
     def _open(self) -> sqlite3.Connection:
         try:
@@ -268,12 +271,16 @@ class SyncHistory:
             fresh = _connect(self._path)
         except (OSError, sqlite3.Error) as worse:
             return _in_memory(worse)
-        _log.warning("ledger: begun anew", reason=str(error), old=str(aside))
+        _log.warning(
+            "sync history: the damaged file was replaced with a new one",
+            reason=str(error),
+            old=str(aside),
+        )
         return fresh
 
 
 def _in_memory(reason: Exception) -> sqlite3.Connection:
-    _log.warning("ledger: kept in memory until the next start", reason=str(reason))
+    _log.warning("sync history: stored in memory until the next start", reason=str(reason))
     return _connect(MEMORY)
 
 
@@ -299,7 +306,9 @@ def _prepare(db: sqlite3.Connection) -> None:
     if version == 0:
         db.executescript(_SCHEMA)
     elif version != _VERSION:
-        raise sqlite3.DatabaseError(f"it is of version {version}, this is {_VERSION}")
+        raise sqlite3.DatabaseError(
+            f"the file has schema version {version}, but {_VERSION} is required"
+        )
     with db:
         db.execute(
             "UPDATE cycles SET status = 'failed', error = 'the node stopped'"

@@ -86,7 +86,7 @@ class TaskStore:
         for task in sorted(found, key=lambda task: (task.created_at, task.id)):
             self._tasks[task.id] = task
             if task.status == "running":
-                text = "the node stopped meanwhile; start the task again"
+                text = "the node stopped while the task was running; start the task again"
                 self.save(replace(task, status="interrupted", completed_at=now_ms, error=text))
 
     def all(self) -> list[Task]:

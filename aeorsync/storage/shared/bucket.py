@@ -42,18 +42,18 @@ _ANSWER: Final = re.compile(r"status code: ([45]\d\d[\w ]*)(?:.*?<Code>(\w+)<)?"
 _REGION: Final = re.compile(r"<Region>([\w-]+)<")
 _OTHER_REGION: Final = "incorrectly configured region"
 _IN_HOST: Final = (
-    "it wants the bucket's name in that of the host: set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true"
+    "the bucket name must be part of the host name: set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true"
 )
 _HINTS: Final = {
     "SecondLevelDomainForbidden": _IN_HOST,
     "PathStyleDomainForbidden": _IN_HOST,
-    "AuthorizationHeaderMalformed": "it is in another region: name that in AWS_REGION",
-    "PermanentRedirect": "it is in another region: name that in AWS_REGION",
-    "RequestTimeTooSkewed": "the clock of this machine is wrong: set it",
-    "NoSuchBucket": "there is no bucket of this name: look at --s3",
-    "InvalidAccessKeyId": "it does not know this key: look at its keys",
-    "SignatureDoesNotMatch": "the secret does not belong to the key: look at its keys",
-    "AccessDenied": "the key may not do this: look at its rights",
+    "AuthorizationHeaderMalformed": "the bucket is in another region: set AWS_REGION",
+    "PermanentRedirect": "the bucket is in another region: set AWS_REGION",
+    "RequestTimeTooSkewed": "the clock of this machine is wrong: correct it",
+    "NoSuchBucket": "there is no bucket with this name: check --s3",
+    "InvalidAccessKeyId": "the access key is unknown: check the credentials",
+    "SignatureDoesNotMatch": "the secret does not match the access key: check the credentials",
+    "AccessDenied": "the access key may not do this: check its permissions",
 }
 _FULL: Final = {"QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"}
 """Error codes that mean the bucket is full."""
@@ -86,7 +86,7 @@ class Bucket:
         with waiting():
             if not self._places.acquire(timeout=_PATIENCE_S):
                 away = UnavailableError(
-                    "too many wait for the bucket already; nothing was changed"
+                    "too many requests are waiting for the bucket; nothing was changed"
                 )
                 away.retry_after = 1
                 raise away
@@ -154,7 +154,7 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
     """Convert a bucket error into an `UnavailableError` that suggests a remedy."""
     told = _error_message(error)
     if _OTHER_REGION in told:
-        return UnavailableError(f"the bucket refuses this: {_HINTS['PermanentRedirect']}")
+        return UnavailableError(f"the bucket rejected the request: {_HINTS['PermanentRedirect']}")
     found = _ANSWER.search(told)
     status, code = found.groups() if found else ("", None)
     if code in _FULL or status.startswith("507"):
@@ -162,21 +162,23 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
         return FullError(f"the bucket is full ({text}); nothing was changed")
     if status.startswith("404") and code is None:
         return UnavailableError(
-            "something in front of the bucket answers in its place (404); nothing was lost"
+            "a proxy or gateway responded instead of the bucket (404); nothing was lost"
         )
     if status.startswith("4"):
         text = ", ".join(filter(None, (status, code)))
-        hint = _HINTS.get(code or "", "look at its name and its keys")
+        hint = _HINTS.get(code or "", "check the bucket name and the credentials")
         if region := _REGION.search(told):
-            hint = hint.replace("name that in AWS_REGION", f"AWS_REGION={region[1]}")
-        return UnavailableError(f"the bucket refuses this ({text}): {hint}; nothing was lost")
+            hint = hint.replace("set AWS_REGION", f"AWS_REGION={region[1]}")
+        return UnavailableError(
+            f"the bucket rejected the request ({text}): {hint}; nothing was lost"
+        )
     text = redact(told.partition("\n")[0])
     if certificate := _CERTIFICATE.search(str(error)):
         text = (
-            f"its certificate is not accepted ({certificate[1]}); if an authority of your own"
-            " signed it, name that in SSL_CERT_FILE"
+            f"its certificate is not accepted ({certificate[1]}); if your own certificate "
+            "authority signed it, set SSL_CERT_FILE to the CA certificate"
         )
-    return UnavailableError(f"the bucket does not answer: {text}; nothing was lost")
+    return UnavailableError(f"the bucket does not respond: {text}; nothing was lost")
 
 
 def _error_message(error: Exception) -> str:
@@ -219,7 +221,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
         answer = connection.getresponse()
         told = answer.read(_MOST_TOLD).decode("utf-8", "replace")
     except http.client.HTTPException as error:
-        text = f"it gave no answer that makes sense: {error!r}"
+        text = f"the server sent an invalid response: {error!r}"
         raise OSError(text) from error
     finally:
         connection.close()
@@ -247,7 +249,7 @@ def _wait_until_sent(line: socket) -> None:
         if (still := _unsent(line)) < left:
             left, since = still, now
         elif now - since > SILENCE_S:
-            raise TimeoutError("the server is silent")
+            raise TimeoutError("the server timed out")
 
 
 def _unsent(line: socket) -> int:

@@ -59,8 +59,8 @@ SELECT id, codec, size, data FROM small JOIN chunks USING (id) WHERE pack = 0 AN
 ORDER BY id LIMIT 256
 """
 _HINT: Final = (
-    "POST /system/gc?deleted=true&backup_days=0 makes room at once, if no backup of the database"
-    " is needed"
+    "POST /system/gc?deleted=true&backup_days=0 frees space immediately, if no backup of the "
+    "database is needed"
 )
 log = get_logger(__name__)
 
@@ -414,9 +414,16 @@ class PackCompactor:
                     break
                 self._move(group, 0)
         except FullError as error:
-            log.warning("the rest is moved when there is room", reason=error.message, hint=_HINT)
+            log.warning(
+                "compaction will continue when there is free space",
+                reason=error.message,
+                hint=_HINT,
+            )
             if self._postgres.rows(_USE, (garbage,)):
-                done = replace(done, held_back="the rest is rewritten once there is room for that")
+                done = replace(
+                    done,
+                    held_back="the remaining packs will be rewritten when there is free space",
+                )
         return done if self._days else self._remove_old(done)
 
     def _small(self) -> Iterator[list[StoredChunk]]:

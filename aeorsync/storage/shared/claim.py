@@ -75,9 +75,9 @@ def require_unused(bucket: Bucket) -> None:
     """
     if any(bucket.list(_FOLDER)) or any(list_pack_sizes(bucket)):
         raise CorruptError(
-            "the bucket has the data of another node, and the database has none; nothing was"
-            " changed. Name the database of that node, restore it here, or name another folder of"
-            " the bucket"
+            "the bucket has the data of another node, but the database is empty; nothing was "
+            "changed. Specify the database of that node, restore that database here, or "
+            "specify another folder of the bucket"
         )
 
 
@@ -124,7 +124,7 @@ class Claim:
             self.held_back = None
             return None
         if place is StorageOwnership.FOREIGN:
-            return "the bucket is not that of this node: look at --s3"
+            return "the bucket does not belong to this node: check --s3"
         marks = self._marks(names)
         others = sorted(marks - self._known(marks))
         what = (
@@ -133,8 +133,9 @@ class Claim:
             else "this database was at another server or address before, and may be a copy"
         )
         self.held_back = (
-            f"{what}, so this one removes nothing. Stop the one that shall not go on; then remove"
-            f" its marks from the bucket: {', '.join(f'{_FOLDER}/{name}' for name in others)}"
+            f"{what}, so no data is removed from the bucket. Stop the copy that should not "
+            "continue, then remove its marks from the bucket: "
+            f"{', '.join(f'{_FOLDER}/{name}' for name in others)}"
         )
         return self.held_back
 
@@ -151,9 +152,9 @@ class Claim:
     def wrong_bucket_error(self) -> UnavailableError:
         """Return the error for a bucket that may not be the one used before."""
         return UnavailableError(
-            "the bucket does not show what it has to have, and may not be the right one; nothing"
-            " was changed. If it is, and its objects are lost, put an empty object"
-            f" {_FOLDER}/{self._node} there"
+            "the bucket lacks expected objects and may be the wrong bucket; nothing was "
+            "changed. If it is the right bucket and its objects are lost, put an empty "
+            f"object {_FOLDER}/{self._node} there"
         )
 
     def is_due(self) -> bool:
@@ -168,7 +169,7 @@ class Claim:
     def mark(self) -> None:
         """Write a new mark, and log a warning if another copy of the database has one."""
         if self.renew() is StorageOwnership.COPIED:
-            log.warning("nothing is removed", reason=self.objection())
+            log.warning("removing data from the bucket is suspended", reason=self.objection())
         else:
             self.held_back = None
 
@@ -211,7 +212,7 @@ class Claim:
             if self.is_due():
                 self.mark()
         except UnavailableError as error:
-            log.warning("this process begins without the bucket", reason=error.message)
+            log.warning("this process is starting without the bucket", reason=error.message)
             return
         if _CLAIMED.read(self._store) is None:
             _CLAIMED.write(self._store, b"")
@@ -230,9 +231,9 @@ class Claim:
         has_some = any(map(packs.has, known_packs)) if known_packs else not was_claimed
         if owners or not has_some:
             raise CorruptError(
-                "this folder of the bucket is not the one that the node has; nothing was changed."
-                " Name the same by --s3 in all processes. If it is the right one, and its objects"
-                f" are lost, put an empty object {_FOLDER}/{node} there"
+                "this folder of the bucket does not belong to the node; nothing was changed. "
+                "Use the same --s3 in all processes. If it is the right folder and its "
+                f"objects are lost, put an empty object {_FOLDER}/{node} there"
             )
         return False
 

@@ -31,7 +31,9 @@ POOL: Final = 8
 """Number of pooled connections, used for everything except commits."""
 PATIENCE_S: Final = 20.0
 """How long a request waits for an unresponsive database."""
-IN_DOUBT: Final = "the database went away while this was written: look whether it is there"
+IN_DOUBT: Final = (
+    "the database connection was lost during this write: check whether the change was applied"
+)
 _PAUSE_S: Final = 0.1
 _AWAY: Final = (
     psycopg.OperationalError,
@@ -187,7 +189,7 @@ class Postgres:
                 migrate_schema(db, require_new)
                 if db.execute("SHOW fsync").fetchone() == ("off",):
                     log.warning(
-                        "a power cut may take what was answered: the database has fsync=off"
+                        "a power failure may lose acknowledged writes: the database has fsync=off"
                     )
 
         try:
@@ -195,7 +197,7 @@ class Postgres:
         except psycopg.Error as error:
             if isinstance(error, _AWAY):
                 log.warning(
-                    "this process waits for the database",
+                    "this process is waiting for the database",
                     reason=translate_database_error(error).message,
                 )
             self.run_with_retries(begin)
@@ -351,10 +353,10 @@ def translate_database_error(error: psycopg.Error) -> AeorError:
         return CorruptError(f"the database is damaged: {text}")
     if isinstance(error, errors.UntranslatableCharacter):
         return BadRequestError(
-            f"the database cannot hold this text, since it was not made with UTF8: {text}; nothing"
-            " was changed"
+            f"the database cannot store this text, because its encoding is not UTF8: {text}; "
+            "nothing was changed"
         )
-    what = "does not answer" if isinstance(error, _AWAY) else "refuses this"
+    what = "does not respond" if isinstance(error, _AWAY) else "rejected the request"
     away = UnavailableError(f"the database {what}: {text}; nothing was changed")
     away.retry_after = 1
     return away
@@ -382,7 +384,7 @@ def migrate_schema(db: Connection[tuple[Any, ...]], require_new: Callable[[], No
         version, oldest = row or (0, 1)
         if oldest > VERSION:
             raise CorruptError(
-                "this database was upgraded by a newer aeorsync; upgrade this one, too"
+                "this database was upgraded by a newer aeorsync; upgrade this installation too"
             )
         for step in _STEPS[version:]:
             db.execute(step)

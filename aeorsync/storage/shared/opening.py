@@ -148,7 +148,7 @@ def _read(path: Path) -> _Keys:
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Keys)
     except OSError as error:
-        text = f"the keys of the bucket cannot be read: {path}: {error.strerror}"
+        text = f"the credentials of the bucket cannot be read: {path}: {error.strerror}"
         raise StartupError(text, CONFIG) from error
     except msgspec.MsgspecError as error:
         text = f"{path} needs access_key_id and secret_access_key, in JSON"

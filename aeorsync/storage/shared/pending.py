@@ -157,7 +157,10 @@ class PendingChunks:
             if self._wall.monotonic() >= self._rests_until:
                 places, size = self._packs.put(list(group.values()))
         except UnavailableError as error:
-            log.warning("the database takes what the bucket refuses", reason=error.message)
+            log.warning(
+                "the bucket rejected an upload; the chunks are stored in the database instead",
+                reason=error.message,
+            )
             self._rests_until = self._wall.monotonic() + _REST_S
         finally:
             with self._changed:
@@ -174,4 +177,4 @@ class PendingChunks:
 
 
 def _bucket_unavailable_error() -> UnavailableError:
-    return UnavailableError("the bucket does not answer; nothing was changed")
+    return UnavailableError("the bucket does not respond; nothing was changed")

@@ -197,7 +197,9 @@ class SharedStore(MovableRecords, Chunks):
         rows = ask(NEWEST, (known.number, known.epoch))
         if known.epoch and not (rows and rows[0][-1]):
             self.has_lost = True
-            raise UnavailableError("the database lost its last commits; this process begins anew")
+            raise UnavailableError(
+                "the database lost its last commits; this process is restarting"
+            )
         if not rows:
             self._require_empty_bucket()
             return known
@@ -258,7 +260,9 @@ class SharedStore(MovableRecords, Chunks):
             self._claim.confirm()  # marking the wrong bucket would claim it
             self._claim.mark()
         except AeorError as error:
-            log.warning("the bucket was not marked", reason=error.message)
+            log.warning(
+                "the ownership mark could not be written to the bucket", reason=error.message
+            )
 
     def own_address(self) -> str | None:
         """Return this process's address as seen by the database, or None if local."""
@@ -268,7 +272,7 @@ class SharedStore(MovableRecords, Chunks):
     def others(self) -> list[str]:
         """See `Movable`."""
         rows = self._postgres.rows(OTHERS, (self._processes.own,))
-        return [url or "one that is just starting" for (url,) in rows]
+        return [url or "a process that is starting" for (url,) in rows]
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         """See the contract.
@@ -283,7 +287,10 @@ class SharedStore(MovableRecords, Chunks):
             oldest = self.pins.oldest()
             is_old = oldest is not None and oldest <= self._forgotten
             if is_old or self._wall.monotonic() - self._heard_at > GONE_S - BEAT_S:
-                text = "this process was away for too long to go on with this; try again"
+                text = (
+                    "this process was unresponsive for too long to complete this request; "
+                    "try again"
+                )
                 raise UnavailableError(text) from None
             raise
 

@@ -192,7 +192,7 @@ class ForkDraft(Draft):
 
     def _set(self, key: bytes, entry: Entry, via: int) -> None:
         del key, entry, via
-        raise BadRequestError("this cannot be done in a fork; nothing was changed")
+        raise BadRequestError("this operation is not supported in a fork; nothing was changed")
 
     def _changed_inside(self, path: TreePath) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a path that the fork has changed, and whether each is live."""

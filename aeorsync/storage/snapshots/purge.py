@@ -100,7 +100,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
             if findings.add(traces_in(view.at(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):
-            raise NotFoundError(f"nothing is known of {path}")
+            raise NotFoundError(f"there is no record of {path}")
         known = findings.known
         copies = _copies(view, path, {content for _, content in known})
         conflicts = list(islice(_conflicts(view, path), MAX_COPIES)) if old_versions else []
@@ -194,4 +194,4 @@ def describe_trees(record: Snapshot | Fork) -> str:
     """Return a description of a snapshot's or fork's trees for use in messages."""
     if isinstance(record, Snapshot):
         return f"the snapshot {record.name}"
-    return f"what the fork {record.name} began with"
+    return f"the base tree of the fork {record.name}"

@@ -97,7 +97,7 @@ def restore_path(
     refuse_restore(draft.view, path)
     was = dict(_live_entries_at(draft.view.at(*trees), path))
     if not was:
-        raise NotFoundError(f"{path} was not there")
+        raise NotFoundError(f"{path} did not exist at that time")
     is_now = set(draft.inside(path))
     if draft.live(path) is not None:
         is_now.add(to_key(path))

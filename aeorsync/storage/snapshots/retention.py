@@ -95,6 +95,5 @@ def require_snapshots_enabled(repository: Repository, draft: Draft) -> None:
     """Raise `DeniedError` if creating snapshots is disabled."""
     if not snapshots_enabled(repository, draft):
         raise DeniedError(
-            "snapshots are switched off, so nothing was changed;"
-            " PUT /system/lifecycle switches them on"
+            "snapshots are disabled, so nothing was changed; PUT /system/lifecycle enables them"
         )

@@ -227,7 +227,7 @@ def promote_fork(
     """
     fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
-        raise not_replicated_error(f"what the fork {fork.name} began with")
+        raise not_replicated_error(f"the base tree of the fork {fork.name}")
     before = auto_snapshot(repository, draft, "promote") if draft.inside(fork.folder) else None
     promoted = forking.promote(draft, fork)
     if promoted.private:  # deleting the fork would lose its changes to private folders
@@ -250,7 +250,7 @@ def abandon_fork(repository: Repository, draft: Draft, text: str) -> Fork:
 
 def not_replicated_error(what: str) -> UnavailableError:
     """Return the error for a tree or file that has not been fetched from other nodes yet."""
-    text = f"{what} is not all on this node yet; ask the node that made it, or try later"
+    text = f"{what} is incomplete on this node; use the node that created it, or try later"
     return UnavailableError(text)
 
 

@@ -149,7 +149,7 @@ class Compaction:
             self.sync()
             if self.packs.failures != failures:
                 # Another thread's fsync failed in between, so the copies may be lost.
-                raise UnavailableError("the disk failed to keep a copy; nothing was lost")
+                raise UnavailableError("the disk failed to store a copy durably; nothing was lost")
             self.room.lend(lambda: self._update_locations(moves))
         return list(bad)
 

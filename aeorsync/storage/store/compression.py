@@ -21,7 +21,7 @@ def unpack(chunk: StoredChunk) -> bytes | memoryview:
     """Return the plain bytes of a chunk. Raise `CorruptError` if they do not match its id."""
     plain = unpack_unverified(chunk)
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
-        raise CorruptError(f"chunk {chunk.id.hex()} does not match its name")
+        raise CorruptError(f"chunk {chunk.id.hex()} does not match its hash")
     return plain
 
 

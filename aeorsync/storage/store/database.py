@@ -100,8 +100,8 @@ ALTER TABLE notes ADD COLUMN sum INTEGER;
 
 
 REMEDY: Final = (
-    "nothing was changed. Restore from a peer: move the data folder away and start with an empty"
-    " one and --join; or put a backup of the whole folder back"
+    "nothing was changed. Restore from a peer: move the data folder away and start with an "
+    "empty one and --join; or restore a backup of the whole folder"
 )
 
 
@@ -295,7 +295,7 @@ def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     kind = FullError if code == sqlite3.SQLITE_FULL else UnavailableError
     if doing is None and error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
         # The log may hold the whole transaction, which the next start would then apply.
-        text = "the change is not made, but may be there after a restart"
+        text = "the change was not applied, but may appear after a restart"
         return kind(f"the disk did not confirm a write: {error}; {text}")
     if doing is None:
         return kind(f"the disk refused a write: {error}; nothing was changed")

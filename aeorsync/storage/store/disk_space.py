@@ -223,8 +223,8 @@ def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableErr
 def no_space_message(size: int, spare: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
     return (
-        f"no room on the disk of this node: {format_size(size)} needed, {format_size(spare)} "
-        "free for files"
+        f"not enough space on the disk of this node: {format_size(size)} needed, "
+        f"{format_size(spare)} free for files"
     )
 
 

@@ -63,7 +63,7 @@ from aeorsync.storage.store.tables import (
     write_touched,
 )
 
-_AWAY = "the packs of the data folder are not where they were: is their disk mounted?"
+_AWAY = "the packs of the data folder are missing: is their disk mounted?"
 _location = msgspec.msgpack.Decoder(Location).decode
 _PLACE = (bytes, int, int, int, int, int)
 _FLUSH_ROWS = 8192
@@ -442,7 +442,7 @@ class EmbeddedStore(Records):
             return head
         if self._database.rows("SELECT 1 FROM roots LIMIT 1"):
             # A store gets its head on creation, so this store is damaged, not new.
-            raise CorruptError(f"the database is damaged (its head is gone); {REMEDY}")
+            raise CorruptError(f"the database is damaged (its head is missing); {REMEDY}")
         with self._database.transaction() as db:
             write_head(db, first_head)
         return first_head

@@ -205,7 +205,9 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
         write_note(db, *AWAY.row(away))
         write_note(db, *_SIZES.row(sizes))
     if lost:
-        _log.error("packs are missing or too short, and chunks with them", packs=sorted(lost))
+        _log.error(
+            "packs are missing or truncated, so their chunks are unavailable", packs=sorted(lost)
+        )
 
 
 def returned_packs(store: NoteStore, packs: Packs) -> set[int]:

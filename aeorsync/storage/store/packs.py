@@ -190,7 +190,7 @@ class Packs:
             handle = self._handle(location.pack)
             data = os.pread(handle.descriptor, location.stored, location.at)
         except FileNotFoundError as error:
-            raise CorruptError(f"pack {location.pack} is gone") from error
+            raise CorruptError(f"pack {location.pack} is missing") from error
         except OSError as error:
             if error.errno in _TRANSIENT_ERRORS:
                 text = f"pack {location.pack} cannot be read now: {error.strerror}; try later"
@@ -336,7 +336,7 @@ class Packs:
 
     def _start_pack(self) -> None:
         if self.place() is not StorageOwnership.OURS:
-            raise OSError(errno.ENOENT, "the folder of the packs is not there any more")
+            raise OSError(errno.ENOENT, "the packs folder is missing")
         number = self.newest + 1
         handle = _OpenPack(self._path(number), os.O_CREAT | os.O_EXCL)
         try:
@@ -520,11 +520,11 @@ class Pending:
                 self._copy_to_new_pack()
         if self._failure is not None:
             what = "check the disk, then restart the node"
-            then = what if self._is_lost else "it is tried again by itself"
+            then = what if self._is_lost else "the node will retry automatically"
             raise UnavailableError(f"{self._failure}; nothing was changed; {then}")
 
     def _record_failure(self, error: OSError) -> None:
-        self._failure = f"the disk failed to keep what it had taken ({error.strerror})"
+        self._failure = f"the disk failed to store written data durably ({error.strerror})"
         self._retry_at = self._wall.monotonic() + self._pause_s
         self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S)
         _log.error("writes are suspended until the disk stores data reliably", reason=str(error))
@@ -541,7 +541,7 @@ class Pending:
             self._packs.sync()
         except CorruptError as error:
             self._is_lost = True
-            self._failure = f"the disk lost data it had taken ({error.message})"
+            self._failure = f"the disk lost written data ({error.message})"
         except OSError as error:
             self._record_failure(error)
         else:

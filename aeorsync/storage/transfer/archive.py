@@ -129,7 +129,10 @@ class ArchiveWriter:
             try:
                 self._path.unlink(missing_ok=True)
             except OSError:
-                text = f"{self._path}: {error.strerror}; remove it, it may be gone after a crash"
+                text = (
+                    f"{self._path}: {error.strerror}; remove the file, because it may not "
+                    "survive a crash"
+                )
                 raise UnavailableError(text) from error
             raise self._write_error(error) from error
         return size
@@ -148,7 +151,7 @@ class ArchiveWriter:
 
     def _write_error(self, error: OSError) -> UnavailableError:
         return UnavailableError(
-            f"{self._path} cannot be written: {error.strerror}; nothing of it was kept"
+            f"{self._path} cannot be written: {error.strerror}; the partial file was removed"
         )
 
 
@@ -188,7 +191,7 @@ class ArchiveReader:
         self._file.seek(0)
         running = blake3()
         if self._read_exactly(len(MAGIC), running) != MAGIC:
-            raise BadRequestError(f"{self._path} is no export of aeorsync; nothing was changed")
+            raise BadRequestError(f"{self._path} is not an aeorsync export; nothing was changed")
         kind = None
         while kind is not Kind.END:
             head = self._read_exactly(_HEAD.size, running)
@@ -235,7 +238,7 @@ class ArchiveReader:
         except OSError as error:
             raise UnavailableError(f"{self._path} cannot be read: {error.strerror}") from error
         if len(data) != size:
-            text = f"{self._path} is torn: it ends at byte {self._file.tell()}, before its end"
+            text = f"{self._path} is truncated: it ends at byte {self._file.tell()}"
             raise BadRequestError(f"{text}; nothing was changed")
         running.update(data)
         return data

@@ -113,7 +113,9 @@ def stream(
         source = _ExportSource(repository, view, catalog, quiet, borrow)
         yield from source.archive(now_ms, snapshot, base)
         if source.forgotten:
-            log.warning("a patch lacks deletions that are forgotten", count=source.forgotten)
+            log.warning(
+                "a patch lacks deletions whose tombstones have expired", count=source.forgotten
+            )
 
 
 def _find_tree(repository: Repository, name: str) -> _Tree:
@@ -126,7 +128,7 @@ def _find_tree(repository: Repository, name: str) -> _Tree:
         raise NotFoundError(f"there is no snapshot {name}; nothing was written")
     if len(found) > 1:
         ids = ", ".join(snapshot.id for snapshot in found)
-        raise BadRequestError(f"several snapshots are named {name}; name one by its id: {ids}")
+        raise BadRequestError(f"several snapshots are named {name}; specify one by its id: {ids}")
     return _Tree(found[0].name, *found[0].trees)
 
 
@@ -275,9 +277,9 @@ def _with_path_in_errors(key: bytes) -> Iterator[None]:
 
 def _stored_elsewhere_error(key: bytes) -> UnavailableError:
     return UnavailableError(
-        f"{format_tree_key(key)} cannot be exported: other nodes keep it; nothing was "
-        "written. While this node runs and reaches them, POST /versions/export sends "
-        "everything"
+        f"{format_tree_key(key)} cannot be exported: only other nodes store it; nothing was "
+        "written. While this node is running and can reach them, POST /versions/export "
+        "exports everything"
     )
 
 

@@ -45,7 +45,7 @@ from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.framing import parse_chunk
 
 _BATCH_BYTES = 8 << 20
-_IMPORTED = "an import has brought its bytes again"
+_IMPORTED = "an import has added the purged content again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +123,9 @@ class _Import:
                 for item in items:
                     self.affected_purges |= {one.id: one for one in purges_of(self.purges, *item)}
             elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
-                raise BadRequestError("the file does not hold what its end says")
+                raise BadRequestError(
+                    "the contents of the file do not match the counts in its last frame"
+                )
         return ImportResult(header, entries, 0 if self.system else skipped)
 
     def _should_import(self, key: bytes) -> bool:
@@ -220,7 +222,7 @@ def _parse(payload: bytes) -> list[tuple[bytes, Entry]]:
         items = msgspec.msgpack.decode(payload, type=list[tuple[bytes, bytes]])
     except UNREADABLE as error:
         raise BadRequestError(
-            f"the file holds no entries: {error}; nothing was changed"
+            f"the file contains an invalid page of entries: {error}; nothing was changed"
         ) from error
     return [(key, _parse_entry(key, data)) for key, data in items]
 
@@ -228,12 +230,11 @@ def _parse(payload: bytes) -> list[tuple[bytes, Entry]]:
 def _parse_entry(key: bytes, data: bytes) -> Entry:
     try:
         if parse_key(key, allow_system=True) == ROOT:
-            raise BadRequestError("the root is no entry")
+            raise BadRequestError("the root cannot be an entry")
         return parse_entry(data)
     except AeorError as error:
         text = (
-            f"{format_tree_key(key)} in the file breaks a rule: {error.message}; nothing was "
-            "changed"
+            f"{format_tree_key(key)} in the file is invalid: {error.message}; nothing was changed"
         )
         raise BadRequestError(text) from error
 
@@ -253,8 +254,8 @@ def _new_contents(ours: Entry | None, theirs: Entry) -> list[Content]:
 
 def _incomplete_archive_error(key: bytes, header: Header, error: CorruptError) -> CorruptError:
     text = (
-        f"{format_tree_key(key)} cannot be had from this file: {error.message}; nothing was "
-        "changed"
+        f"{format_tree_key(key)} cannot be imported from this file: {error.message}; nothing "
+        "was changed"
     )
     if header.base:
         text += f"; it is a patch to snapshot {header.base_name}: import that first"

@@ -68,9 +68,9 @@ class Move:
             return
         if MISSING.read(self._source) is not None:
             raise CorruptError(
-                "packs of the node were missing, so it was not moved; nothing was changed. Mount"
-                " their disk if it is away, start the node and wait until it is ready, then stop"
-                " it and run the same command again"
+                "packs of the node were missing, so it was not moved; nothing was changed. "
+                "Mount their disk if necessary, start the node and wait until it is ready, "
+                "then stop it and run the same command again"
             )
         ARRIVING.write(self._target, origin)
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
@@ -103,8 +103,8 @@ class Move:
                 if not self._has_arrived(rest):
                     ARRIVING.write(self._target, origin)
                     raise CorruptError(
-                        "not all records of the node arrived there, so it was not moved, and can"
-                        " be started as before"
+                        "not all records of the node reached the target, so it was not "
+                        "moved, and can be started as before"
                     )
             leave()
 
@@ -122,14 +122,15 @@ class Move:
         source, target = self._source, self._target
         gone = GONE.read(target)
         if gone is not None:
-            text = f"the data that was there has been moved to {gone}"
-            raise ConflictError(f"{text}; nothing was changed. Name a place without data")
+            text = f"the data that was at the target has been moved to {gone}"
+            raise ConflictError(f"{text}; nothing was changed. Specify an empty target")
         if ARRIVING.read(target) is not None or not is_used(target):
             return False
         arrived = ARRIVED.read(target)
         if arrived is None or target.head().node != self._head.node:
             raise ConflictError(
-                "another node has its data there; nothing was changed. Name a place without data"
+                "another node has its data at the target; nothing was changed. Specify an "
+                "empty target"
             )
         if self._head == arrived:
             return True
@@ -137,8 +138,8 @@ class Move:
         if is_unused and source.seq_of_root(arrived.root) is not None:
             return False
         raise ConflictError(
-            "this node has its data there already, from an earlier move, and both were used since;"
-            " nothing was changed. Go on with one of them"
+            "this node already has its data at the target, from an earlier move, and both "
+            "copies were used since; nothing was changed. Continue with one of them"
         )
 
     def _build_target_metadata(self) -> Metadata:
@@ -199,11 +200,11 @@ def require_source(source: Movable) -> None:
     incomplete, and `NotFoundError` if there is no data.
     """
     if not is_used(source):
-        raise NotFoundError("no node has its data there; nothing was changed")
+        raise NotFoundError("no node has its data at the source; nothing was changed")
     refuse_moved(source)
     others = source.others()
     if others:
         raise BusyError(
-            f"the node still runs: {', '.join(others)}. Stop all its processes; one that crashed"
-            " counts for another minute"
+            f"the node is still running: {', '.join(others)}. Stop all its processes; a "
+            "crashed process counts as running for another minute"
         )

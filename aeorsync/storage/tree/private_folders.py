@@ -43,8 +43,8 @@ def refuse_restore(view: View, path: TreePath) -> None:
     """Raise `ConflictError` if a path belongs to a private folder."""
     if root := private_root(view, path):
         raise ConflictError(
-            f"{root} is private: nodes restore nothing in it, and nothing was changed. With its"
-            f" passphrase, aeorsync restore brings back what was below {root}/"
+            f"{root} is a private folder, which nodes cannot restore; nothing was changed. "
+            f"With its passphrase, aeorsync restore recovers the files below {root}/"
         )
 
 

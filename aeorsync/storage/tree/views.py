@@ -137,7 +137,7 @@ class NodeCache:
 def checked(name: bytes, body: bytes) -> bytes:
     """Return the bytes of a tree node; raise `CorruptError` if they do not match its id."""
     if node_id(body) != name:
-        raise CorruptError(f"tree node {name.hex()} does not match its name")
+        raise CorruptError(f"tree node {name.hex()} does not match its hash")
     return body
 
 
