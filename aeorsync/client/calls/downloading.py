@@ -231,7 +231,7 @@ class PartialDownload:
             os.close(handle)
             raise BusyError(f"another process is already downloading {self._to}") from error
         except OSError:
-            pass  # the disk has no locks; the hash of the complete file is checked anyway
+            pass  # the disk has no locks, but the complete file's hash is checked anyway
         return handle
 
     def begin(self) -> int:

@@ -12,7 +12,7 @@ _NO_ROUTE: Final = "no such endpoint"
 
 
 class TimelineCalls(ReadCalls):
-    """Lists what happened in a directory."""
+    """Calls that list the changes in a directory."""
 
     async def timeline(
         self,

@@ -28,7 +28,7 @@ class ChunkTarget(Protocol):
     """Receives chunks, like `syncing.SyncCalls`."""
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
-        """Return the chunks that have to be sent."""
+        """Return the IDs of the chunks that must be uploaded."""
 
     async def send_chunks(self, chunks: Sequence[Chunk], *, coming: int = 0) -> None:
         """Store chunks; see `syncing.SyncCalls`."""
@@ -90,7 +90,7 @@ class ChunkBatcher:
 
 
 class Upload:
-    """Sends one file."""
+    """Uploads the chunks of one file."""
 
     def __init__(
         self,
@@ -129,8 +129,8 @@ class Upload:
             chunks = await bridge.run(pack_all, some)
         else:  # encrypted data does not compress
             chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in some]
-        # If the server has some chunks already, it may have more of the file. Then it is not known
-        # how many bytes are still to come.
+        # If the server already has some chunks, it may have more of the file, so the number of
+        # remaining bytes is unknown.
         is_all = len(chunks) == len(batch)
         await self._target.send_chunks(chunks, coming=max(0, coming) if is_all else 0)
         self._done += size
