@@ -140,7 +140,7 @@ class EventCalls(Caller):
         try:
             event = msgspec.json.decode(data, type=_EventData)
         except UNREADABLE as error:
-            raise BadRequestError(f"{self.address} sent a broken event: {error}") from error
+            raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
         return Event(mark, name, event.timestamp, event.payload)
 
 

@@ -58,7 +58,7 @@ class MomentCalls(ReadCalls):
             if now.is_folder:
                 raise BadRequestError(f"{own} is a folder, and only files have versions")
             if now != await self._stat_or_none(own):
-                raise PreconditionError(f"{own} was changed just now; try again")
+                raise PreconditionError(f"{own} was changed concurrently; try again")
             return version_of(now)
         if change is None or change.version is None:
             raise NotFoundError(f"{own} did not exist at that time")

@@ -163,7 +163,7 @@ class QueryCalls(EventCalls):
         try:
             entry = msgspec.convert(event.payload, Entry) if "path" in event.payload else None
         except UNREADABLE as error:
-            raise BadRequestError(f"{self.address} sent a broken event: {error}") from error
+            raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
         return Change(event.id, _KINDS[event.kind], entry)
 
 

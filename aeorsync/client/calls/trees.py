@@ -362,7 +362,8 @@ class TreeCalls(Caller):
         """
         if _has_non_finite_number(msgspec.to_builtins(changes)):
             text = (
-                "JSON has neither infinity nor nan, which would delete a member; nothing was sent"
+                "JSON cannot represent infinity or nan, and sending null instead would "
+                "delete a member; nothing was sent"
             )
             raise BadRequestError(text)
         fields = {"If-Match": if_match, "X-AeorSync-Base": base}

@@ -201,8 +201,8 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         current = await self._stat_or_none(full_path)
         if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
-                f"{full_path} is both a file and a folder. Keep both, then delete one; nothing was "
-                "changed"
+                f"{full_path} is both a file and a folder. Keep both, then delete one; "
+                "nothing was changed"
             )
         if strip_mark(current.etag) != conflict.etag:
             raise PreconditionError(f"{full_path} was changed concurrently; try again")

@@ -196,8 +196,8 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         missing = sorted(one for one, source in found.items() if source is None)
         if full_path in missing:
             raise NotFoundError(
-                f"the content of {full_path} is no longer on any reachable node, or the node is too "
-                "old to serve deleted files and must be upgraded"
+                f"the content of {full_path} is no longer on any reachable node, or the node "
+                "is too old to serve deleted files and must be upgraded"
             )
         wanted = {one: source for one, source in found.items() if source is not None}
         await self._apply_restore(wanted, {}, consistency)

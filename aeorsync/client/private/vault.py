@@ -113,8 +113,8 @@ async def require_unused_path(calls: SyncCalls, root: str) -> None:
 
 def _exists_error(root: str) -> ConflictError:
     return ConflictError(
-        f"{root} or {store_path(root)} exists already. Nothing was changed. To make an existing"
-        f" folder private: aeorsync private convert FOLDER {shlex.quote(root)}"
+        f"{root} or {store_path(root)} already exists. Nothing was changed. To make an "
+        f"existing folder private: aeorsync private convert FOLDER {shlex.quote(root)}"
     )
 
 
@@ -203,8 +203,8 @@ def parse_kdf(root: str, data: bytes | None) -> Kdf:
     """Parse ``kdf.json``. None means that the folder has no such file."""
     if data is None:
         raise OtherFolderError(
-            f"the node shows no private folder {root}: {store_path(root)} was moved or deleted, or"
-            " this API key may not read it. Nothing was changed"
+            f"the node has no private folder {root}: {store_path(root)} was moved or deleted, "
+            "or this API key may not read it. Nothing was changed"
         )
     try:
         return Kdf.parse(data)
