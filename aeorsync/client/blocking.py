@@ -53,21 +53,21 @@ def _wrap_coroutine(
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["Client", P], T]:
     @wraps(method)
-    def waiting(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        own: Callable[..., Coroutine[Any, Any, T]] = getattr(client.inner, method.__name__)
+    def blocking_call(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        bound_method: Callable[..., Coroutine[Any, Any, T]] = getattr(client.inner, method.__name__)
         portal = client.portal
         progress: Any = kwargs.get("progress")
         if progress is None:
-            return portal.run(own(*args, **kwargs))
+            return portal.run(bound_method(*args, **kwargs))
         calls: Calls = SimpleQueue()
 
-        def pass_on(*facts: object) -> None:
-            calls.put(partial(progress, *facts))
+        def queue_progress(*values: object) -> None:
+            calls.put(partial(progress, *values))
 
-        kwargs["progress"] = pass_on
-        return portal.run(own(*args, **kwargs), calls)
+        kwargs["progress"] = queue_progress
+        return portal.run(bound_method(*args, **kwargs), calls)
 
-    return waiting
+    return blocking_call
 
 
 class _BlockingIterator(Generator[T, None, None]):
@@ -117,7 +117,7 @@ def _wrap_generator(
     method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, None]],
 ) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
     @wraps(method)
-    def iterating(
+    def blocking_iterator(
         client: "Client", /, *args: P.args, **kwargs: P.kwargs
     ) -> Generator[T, None, None]:
         source = getattr(client.inner, method.__name__)(*args, **kwargs)
@@ -125,7 +125,7 @@ def _wrap_generator(
             raise TypeError(method.__name__)
         return _BlockingIterator(client.portal, source)
 
-    return iterating
+    return blocking_iterator
 
 
 class Reader(io.RawIOBase):
@@ -272,10 +272,10 @@ def _wrap_reader(
     method: Callable[Concatenate[AsyncClient, P], AbstractAsyncContextManager[Download]],
 ) -> Callable[Concatenate["Client", P], Reader]:
     @wraps(method)
-    def reading(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Reader:
+    def blocking_open(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Reader:
         return Reader(client.portal, getattr(client.inner, method.__name__)(*args, **kwargs))
 
-    return reading
+    return blocking_open
 
 
 class Client:
