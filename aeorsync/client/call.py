@@ -107,9 +107,9 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     def request(self, consistency: Consistency | None = None) -> Request:
         """Return the HTTP request of this call."""
         body = b"" if self.body is None else msgspec.json.encode(self.body)
-        own = {} if self.method in _READING else request_id_header()
-        own |= call_consistency_headers(consistency)
-        fields = {"Accept": "application/json", **own, **(self.headers or {})}
+        extra_headers = {} if self.method in _READING else request_id_header()
+        extra_headers |= call_consistency_headers(consistency)
+        fields = {"Accept": "application/json", **extra_headers, **(self.headers or {})}
         if body:
             fields.setdefault("Content-Type", "application/json")
         return Request(
@@ -160,8 +160,8 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
         raise BadRequestError(
             "the key contains characters that are not valid in an API key or token"
         )
-    mint = None if secret is None else lambda: secret
-    return Connection(url.rstrip("/"), mint, trust=trust, size=_CONNECTIONS)
+    get_token = None if secret is None else lambda: secret
+    return Connection(url.rstrip("/"), get_token, trust=trust, size=_CONNECTIONS)
 
 
 class Caller:
@@ -235,14 +235,14 @@ class Caller:
         return await self._request_json(call, Any)
 
     async def _request_json(
-        self, call: Call, shape: type[T], consistency: Consistency | None = None
+        self, call: Call, response_type: type[T], consistency: Consistency | None = None
     ) -> T:
         """Make a call and decode its response as the given type."""
-        return self._json_as(await self._request_bytes(call, consistency), shape)
+        return self._json_as(await self._request_bytes(call, consistency), response_type)
 
-    def _json_as(self, response: bytes, shape: type[T]) -> T:
+    def _json_as(self, response: bytes, response_type: type[T]) -> T:
         try:
-            return msgspec.json.decode(response, type=shape)
+            return msgspec.json.decode(response, type=response_type)
         except UNREADABLE as error:
             raise undecodable_response_error(self.address, response, error) from error
 
@@ -296,12 +296,12 @@ class Caller:
         """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0
-        pauses = Backoff()
+        backoff = Backoff()
         while True:
             try:
                 result = await attempt()
             except (UnavailableError, StaleError, RateLimitedError) as error:
-                pause = pauses.next(error)
+                pause = backoff.next(error)
                 waits_since = began if isinstance(error, SilentError) else clock()
                 end = end or waits_since + self._patience_s
                 if clock() + pause > end or not await self._should_retry(error, is_repeatable):
