@@ -26,29 +26,29 @@ _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
 def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
     """Return all versions of a path: the current version, then the others, newest first."""
-    past = {one.version: _version_from_retained(one) for one in kept}
-    now: list[Version] = []
+    old_versions = {one.version: _version_from_retained(one) for one in kept}
+    current: list[Version] = []
     for newer, row in zip((None, *rows), rows, strict=False):
         if row.version is None:
             continue
-        seen = _version_from_row(row)
+        version = _version_from_row(row)
         if newer is None:
-            now = [seen]
-            past.pop(seen.id, None)
+            current = [version]
+            old_versions.pop(version.id, None)
             continue
-        same = past.get(seen.id) or _find_deletion(seen, past.values())
+        same = old_versions.get(version.id) or _find_deletion(version, old_versions.values())
         if same is None:
             end = "deleted" if newer.change_type == "deleted" else "replaced"
-            same = replace(seen, end=end)
-        past[same.id] = replace(same, written_at=seen.written_at, snapshot=seen.snapshot)
-    return now + sorted(past.values(), key=lambda one: (-one.written_at, -one.ended_at))
+            same = replace(version, end=end)
+        old_versions[same.id] = replace(same, written_at=version.written_at, snapshot=version.snapshot)
+    return current + sorted(old_versions.values(), key=lambda one: (-one.written_at, -one.ended_at))
 
 
-def _find_deletion(seen: Version, past: Iterable[Version]) -> Version | None:
+def _find_deletion(version: Version, old_versions: Iterable[Version]) -> Version | None:
     """Return the retained deletion that corresponds to a snapshot's version, if any."""
-    for one in past:
-        is_later = one.end == "deleted" and one.ended_at >= seen.written_at
-        if is_later and one.snapshot is None and one.content_hash == seen.content_hash:
+    for one in old_versions:
+        is_later = one.end == "deleted" and one.ended_at >= version.written_at
+        if is_later and one.snapshot is None and one.content_hash == version.content_hash:
             return one
     return None
 
