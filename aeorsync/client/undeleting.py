@@ -13,14 +13,14 @@ def deleted_together(
 
     ``deleted`` must be sorted newest first.
     """
-    own = [one for one in deleted if one.path == path]
-    if not recursive or (own and own[0].entry_type != DIRECTORY):
-        return own
+    at_path = [one for one in deleted if one.path == path]
+    if not recursive or (at_path and at_path[0].entry_type != DIRECTORY):
+        return at_path
     if current is not None:
         # As on a node, select the entries deleted with the previous folder at this path.
         deleted = [
             one for one in deleted if current.is_folder and one.deleted_at < current.created_at
         ]
-    last = next((one.deleted_at for one in (*own, *deleted)), 0)
+    last = next((one.deleted_at for one in (*at_path, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))
     return [one for one in deleted if first <= one.deleted_at <= last]
