@@ -176,21 +176,21 @@ async def _download_into(
     part: "PartialDownload",
     progress: Progress | None,
 ) -> None:
-    waiting: list[bytes] = []
+    buffered: list[bytes] = []
     size = 0
     async with source as download:
         try:
             async for piece in download:
-                waiting.append(piece)
+                buffered.append(piece)
                 size += len(piece)
                 if size >= _PIECE:
-                    ready, waiting, size = waiting, [], 0
+                    ready, buffered, size = buffered, [], 0
                     await bridge.run(part.add, ready)
                     if progress is not None:
                         progress(part.size, download.entry.size)
         finally:
             # Keep what arrived before an interruption, so that it need not be sent again.
-            await bridge.run(part.add, waiting)
+            await bridge.run(part.add, buffered)
 
 
 class PartialDownload:
@@ -209,8 +209,8 @@ class PartialDownload:
         self._restricted_mode_bits = 0 if entry.mode is None else parse_closed(entry.mode)
         self._overwrite = overwrite
         self._check_destination()
-        mark = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
-        self._temp = to.with_name(f"{TEMP_PREFIX}{mark}")
+        digest = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
+        self._temp = to.with_name(f"{TEMP_PREFIX}{digest}")
         self._file = self._open_locked(os.O_CREAT)
         found = os.fstat(self._file)
         # With a second hard link, or another owner, the file could be read or changed by another
