@@ -73,31 +73,31 @@ class EventCalls(Caller):
             >>> for event in client.events(["entries_created"], prefix="/photos"):
             ...     print(event.kind, event.payload.get("entries"))
         """
-        words = frozenset([kinds] if isinstance(kinds, str) else kinds)
+        wanted_kinds = frozenset([kinds] if isinstance(kinds, str) else kinds)
         query: Query = {
-            "events": ",".join(sorted(words - {CONNECTED, DISCONNECTED})) or None,
+            "events": ",".join(sorted(wanted_kinds - {CONNECTED, DISCONNECTED})) or None,
             "path_prefix": prefix,
             "last": last or None,
         }
         request = Request("GET", f"/system/events{format_query(query)}")
-        return Flow(self._listen(request, words, last_id, reconnect=reconnect))
+        return Flow(self._listen(request, wanted_kinds, last_id, reconnect=reconnect))
 
     async def _listen(
         self,
         request: Request,
-        words: frozenset[str] = frozenset(),
+        wanted_kinds: frozenset[str] = frozenset(),
         last_id: str | None = None,
         *,
         reconnect: bool = True,
     ) -> AsyncGenerator[list[Event], None]:
         """Yield the events of any stream whose request is safe to retry. See `events`."""
-        pauses = Backoff()
+        backoff = Backoff()
         while True:
             try:
                 async with aclosing(self._stream(request, last_id)) as stream:
                     async for events in stream:
-                        last_id, pauses = events[-1].id or last_id, Backoff()
-                        if wanted := [event for event in events if _is_wanted(event.kind, words)]:
+                        last_id, backoff = events[-1].id or last_id, Backoff()
+                        if wanted := [event for event in events if _is_wanted(event.kind, wanted_kinds)]:
                             yield wanted
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
@@ -107,9 +107,9 @@ class EventCalls(Caller):
                 is_permanent = not (may_be_transient and self._has_responded)
                 if is_permanent or not reconnect:
                     raise
-                if DISCONNECTED in words:
+                if DISCONNECTED in wanted_kinds:
                     yield [Event(last_id or "", DISCONNECTED, 0, {"reason": error.message})]
-                await asyncio.sleep(pauses.next(error))
+                await asyncio.sleep(backoff.next(error))
 
     async def _stream(
         self, request: Request, last_id: str | None
@@ -127,8 +127,8 @@ class EventCalls(Caller):
             async for piece in response.pieces:
                 found = decoder.feed(piece)
                 events = [
-                    self._event(name, data, mark)
-                    for (name, data), mark in zip(found, decoder.event_ids, strict=True)
+                    self._event(name, data, event_id)
+                    for (name, data), event_id in zip(found, decoder.event_ids, strict=True)
                 ]
                 if is_new and decoder.last_event_id:
                     events.insert(0, Event(last_id or decoder.last_event_id, CONNECTED, 0, {}))
@@ -136,16 +136,16 @@ class EventCalls(Caller):
                 yield [*events, Event(decoder.last_event_id, _MARK, 0, {})]
         raise UnavailableError(f"{self.address} ended its event stream")
 
-    def _event(self, name: str, data: bytes, mark: str) -> Event:
+    def _event(self, name: str, data: bytes, event_id: str) -> Event:
         try:
             event = msgspec.json.decode(data, type=_EventData)
         except UNREADABLE as error:
             raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
-        return Event(mark, name, event.timestamp, event.payload)
+        return Event(event_id, name, event.timestamp, event.payload)
 
 
-def _is_wanted(kind: str, words: frozenset[str]) -> bool:
-    return (kind in words or kind == "reset") if words else kind not in _HIDDEN_BY_DEFAULT
+def _is_wanted(kind: str, wanted_kinds: frozenset[str]) -> bool:
+    return (kind in wanted_kinds or kind == "reset") if wanted_kinds else kind not in _HIDDEN_BY_DEFAULT
 
 
 class _EventData(msgspec.Struct, frozen=True):
