@@ -123,13 +123,13 @@ class KeyCalls(Caller):
 
     async def _key_list(self, path: str, consistency: Consistency | None) -> list[Key]:
         # One of the two paths returns a list, the other an object with a list.
-        shape: Any = list[Key] | Items[Key]
+        response_type: Any = list[Key] | Items[Key]
         reply: list[Key] | Items[Key] = await self._request_json(
-            Call(method="GET", path=path), shape, consistency
+            Call(method="GET", path=path), response_type, consistency
         )
         return reply if isinstance(reply, list) else reply.items
 
 
 def _without_none(**fields: object) -> dict[str, object]:
     """Return the fields that are not None, because older servers reject unknown fields."""
-    return {name: fact for name, fact in fields.items() if fact is not None}
+    return {name: value for name, value in fields.items() if value is not None}
