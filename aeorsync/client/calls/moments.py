@@ -48,20 +48,20 @@ class MomentCalls(ReadCalls):
             >>> client.version_at("/plan.txt", datetime(2026, 12, 21, 15)).size
             1024
         """
-        own, when = "/" + path.strip("/"), to_epoch_ms(at)
-        now = await self._stat_or_none(own)
-        then = await self._restore_to_time(own, when, Preview())
-        change = next((one for one in then.changes if one.path == own), None)
-        if own in then.unknown:
-            raise NotFoundError(f"the version of {own} from that time is no longer retained")
+        full_path, when = "/" + path.strip("/"), to_epoch_ms(at)
+        now = await self._stat_or_none(full_path)
+        then = await self._restore_to_time(full_path, when, Preview())
+        change = next((one for one in then.changes if one.path == full_path), None)
+        if full_path in then.unknown:
+            raise NotFoundError(f"the version of {full_path} from that time is no longer retained")
         if change is None and now is not None:
             if now.is_folder:
-                raise BadRequestError(f"{own} is a folder, and only files have versions")
-            if now != await self._stat_or_none(own):
-                raise PreconditionError(f"{own} was changed concurrently; try again")
+                raise BadRequestError(f"{full_path} is a folder, and only files have versions")
+            if now != await self._stat_or_none(full_path):
+                raise PreconditionError(f"{full_path} was changed concurrently; try again")
             return version_of(now)
         if change is None or change.version is None:
-            raise NotFoundError(f"{own} did not exist at that time")
+            raise NotFoundError(f"{full_path} did not exist at that time")
         return Version(
             id=change.version,
             written_at=change.written_at or 0,
