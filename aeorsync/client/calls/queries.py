@@ -155,9 +155,9 @@ class QueryCalls(EventCalls):
         self, events: AsyncGenerator[list[Event], None]
     ) -> AsyncGenerator[list[Change], None]:
         async with aclosing(events):
-            async for some in events:
+            async for batch in events:
                 # Newer servers may send other event types, too.
-                yield [self._change(event) for event in some if event.kind in _KINDS]
+                yield [self._change(event) for event in batch if event.kind in _KINDS]
 
     def _change(self, event: Event) -> Change:
         try:
@@ -180,8 +180,8 @@ def _query_body(
     ranges = {"size": size, "mtime": mtime, "created_at": created_at, "updated_at": updated_at}
     found: dict[str, object] = {"path": path, "glob": glob, "type": kind}
     found |= {
-        fact: {"min": among[0], "max": among[1]}
-        for fact, among in ranges.items()
-        if among is not None
+        field: {"min": bounds[0], "max": bounds[1]}
+        for field, bounds in ranges.items()
+        if bounds is not None
     }
     return {name: value for name, value in found.items() if value is not None}
