@@ -116,9 +116,9 @@ def open_source(source: Source) -> Iterator[LocalFile]:
     """
     if isinstance(source, str | PathLike):
         with _open_path(source) as file:
-            facts = os.fstat(file.fileno())
+            file_stat = os.fstat(file.fileno())
             # A pipe has no size, and can be read only once.
-            known = facts if stat.S_ISREG(facts.st_mode) else None
+            known = file_stat if stat.S_ISREG(file_stat.st_mode) else None
             yield LocalFile(_cancellable(file), known, str(source))
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
@@ -195,8 +195,8 @@ def _require_bytes(piece: object, name: str) -> bytes:
     return body
 
 
-def _change_signature(facts: os.stat_result) -> tuple[int, int, int]:
-    return facts.st_size, facts.st_mtime_ns, facts.st_ino
+def _change_signature(file_stat: os.stat_result) -> tuple[int, int, int]:
+    return file_stat.st_size, file_stat.st_mtime_ns, file_stat.st_ino
 
 
 class _IteratorReader:
@@ -238,17 +238,17 @@ async def _next(source: AsyncIterator[Any]) -> object:
 
 
 def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: ANN401  # a coroutine
-    coming = asyncio.run_coroutine_threadsafe(work, loop)
+    future = asyncio.run_coroutine_threadsafe(work, loop)
     while True:
         try:
-            return coming.result(_CANCEL_POLL_S)
+            return future.result(_CANCEL_POLL_S)
         except TimeoutError:
-            if coming.done():
+            if future.done():
                 raise
             try:
                 bridge.raise_if_cancelled()
             except asyncio.CancelledError:
-                coming.cancel()
+                future.cancel()
                 raise
 
 
