@@ -111,13 +111,13 @@ class SyncCalls(Caller):
         """
         globs = tuple(paths) if paths else None
         # Each file lists its chunks, so the combined list would be redundant.
-        asked = DiffRequest(
+        outgoing = DiffRequest(
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
         call = Call(
             method="POST",
             path="/sync/diff",
-            body=asked,
+            body=outgoing,
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )
@@ -131,10 +131,10 @@ class SyncCalls(Caller):
                 cluster.
         """
         found = SeenReply([], [])
-        some = list(versions.items())
-        for at in range(0, len(some), MAX_SEEN_VERSIONS):
-            asked = SeenRequest(dict(some[at : at + MAX_SEEN_VERSIONS]))
-            call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
+        items = list(versions.items())
+        for at in range(0, len(items), MAX_SEEN_VERSIONS):
+            outgoing = SeenRequest(dict(items[at : at + MAX_SEEN_VERSIONS]))
+            call = Call(method="POST", path="/sync/seen", body=outgoing, may_repeat=True)
             reply = await self._request_json(call, SeenReply)
             found.stands.extend(reply.stands)
             found.past.extend(reply.past)
@@ -154,10 +154,10 @@ class SyncCalls(Caller):
                 again.
         """
         found: dict[str, int] = {}
-        some = list(versions.items())
-        for at in range(0, len(some), MAX_SEEN_VERSIONS):
-            asked = DeletionsRequest(dict(some[at : at + MAX_SEEN_VERSIONS]), confirm)
-            call = Call(method="POST", path="/sync/deletions", body=asked, may_repeat=True)
+        items = list(versions.items())
+        for at in range(0, len(items), MAX_SEEN_VERSIONS):
+            outgoing = DeletionsRequest(dict(items[at : at + MAX_SEEN_VERSIONS]), confirm)
+            call = Call(method="POST", path="/sync/deletions", body=outgoing, may_repeat=True)
             with suppress(NotFoundError):
                 found |= (await self._request_json(call, DeletionsReply)).deleted_at
         return found
@@ -169,10 +169,10 @@ class SyncCalls(Caller):
             contents: The content hash for each path. An older server reports no matches.
         """
         found: set[str] = set()
-        some = [(path, name.hex()) for path, name in contents.items()]
-        for at in range(0, len(some), MAX_SEEN_VERSIONS):
-            asked = SeenRequest({}, dict(some[at : at + MAX_SEEN_VERSIONS]))
-            call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
+        items = [(path, name.hex()) for path, name in contents.items()]
+        for at in range(0, len(items), MAX_SEEN_VERSIONS):
+            outgoing = SeenRequest({}, dict(items[at : at + MAX_SEEN_VERSIONS]))
+            call = Call(method="POST", path="/sync/seen", body=outgoing, may_repeat=True)
             with suppress(BadRequestError):
                 found.update((await self._request_json(call, SeenReply)).older)
         return found
@@ -220,8 +220,8 @@ class SyncCalls(Caller):
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
             return parse_ids(await self._send(request, CALL_TIMEOUT_S))
-        asked = blobs.CheckRequest([name.hex() for name in names])
-        call = Call(method="POST", path="/blobs/check", body=asked, may_repeat=True)
+        outgoing = blobs.CheckRequest([name.hex() for name in names])
+        call = Call(method="POST", path="/blobs/check", body=outgoing, may_repeat=True)
         return [
             parse_hash(text) for text in (await self._request_json(call, blobs.CheckReply)).needed
         ]
@@ -345,24 +345,24 @@ class SyncCalls(Caller):
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
             body = partial(stream_body, [header, *frames(chunks)], along)
-            asked = Request(
+            outgoing = Request(
                 "POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S
             )
         elif chunks or is_packed:
-            asked = self._framed_request(
+            outgoing = self._framed_request(
                 "/blobs/commit", header, *frames(chunks), may_repeat=False
             )
         else:
             named = {ID_HEADER: request.op}
-            asked = Call(
+            outgoing = Call(
                 method="POST",
                 path="/blobs/commit",
                 body=request,
                 headers=named,
                 deadline_s=LONG_TIMEOUT_S,
             ).request()
-        fields = {**asked.headers, **call_consistency_headers(consistency)}
-        asked = msgspec.structs.replace(asked, headers=fields)
+        fields = {**outgoing.headers, **call_consistency_headers(consistency)}
+        outgoing = msgspec.structs.replace(outgoing, headers=fields)
         is_sent = False
 
         async def attempt() -> bytes:
@@ -374,7 +374,7 @@ class SyncCalls(Caller):
                         _commit_result_request(request.op), CALL_TIMEOUT_S
                     )
             is_sent = True
-            return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
+            return await self._read_body(outgoing, LONG_TIMEOUT_S if along is None else _DAY_S)
 
         return self._json_as(
             await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply
@@ -417,14 +417,14 @@ class SyncCalls(Caller):
     async def _chunks(
         self, ids: Sequence[bytes], bases: Bases | None, *, checked: bool
     ) -> AsyncGenerator[Sequence[Chunk | Delta], None]:
-        coming = framed.fetch_chunks(
+        stream = framed.fetch_chunks(
             self._connection,
             list(dict.fromkeys(ids)),
             bases if bases and await self.knows_deltas() else framed.NO_BASES,
             manner="checked" if checked else None,
         )
-        async with aclosing(coming):
-            async for chunks in coming:
+        async with aclosing(stream):
+            async for chunks in stream:
                 self._has_responded = True
                 yield chunks
 
