@@ -109,8 +109,8 @@ class TreeCalls(Caller):
             page = await self._page(path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at})
             found.update((entry.path, entry) for entry in page.items)
             at, total = at + MAX_OFFSET_PAGE_ROWS, page.total or 0
-        own = f"{path.rstrip('/')}/" if query["depth"] else ""
-        names = {(one.path if own else one.name).removeprefix(own): one for one in found.values()}
+        prefix = f"{path.rstrip('/')}/" if query["depth"] else ""
+        names = {(one.path if prefix else one.name).removeprefix(prefix): one for one in found.values()}
         order = sorted((name.split("/"), name) for name in names)
         return [names[name] for parts, name in order if not start or parts > start.split("/")]
 
@@ -179,19 +179,19 @@ class TreeCalls(Caller):
         folders = deque([path])
         while folders:
             found: list[Entry] = []
-            here = folders.popleft()
-            if deepest is not None and here.rstrip("/").count("/") >= deepest:
+            current = folders.popleft()
+            if deepest is not None and current.rstrip("/").count("/") >= deepest:
                 continue
             query = {"glob": None, "depth": 0, **state}
             async with aclosing(
-                _sorted(self._pages_by_name(here, query, "", consistency), "name")
+                _sorted(self._pages_by_name(current, query, "", consistency), "name")
             ) as pages:
                 try:
                     async for page in pages:
                         yield page
                         found += (entry for entry in page if entry.is_folder)
                 except NotFoundError:
-                    if here == path:
+                    if current == path:
                         raise
             folders.extendleft(entry.path for entry in reversed(found))
 
