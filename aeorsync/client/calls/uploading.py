@@ -124,11 +124,11 @@ class Upload:
         self, batch: dict[bytes, bytes], size: int, coming: int, *, is_plain: bool
     ) -> None:
         needed = await self._target.check(list(batch))
-        some = [(name, chunk) for name, chunk in batch.items() if name in needed]
+        missing = [(name, chunk) for name, chunk in batch.items() if name in needed]
         if is_plain:
-            chunks = await bridge.run(pack_all, some)
+            chunks = await bridge.run(pack_all, missing)
         else:  # encrypted data does not compress
-            chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in some]
+            chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in missing]
         # If the server already has some chunks, it may have more of the file, so the number of
         # remaining bytes is unknown.
         is_all = len(chunks) == len(batch)
