@@ -189,10 +189,10 @@ class WriteCalls(SyncCalls):
         try:
             return self._json_as(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
-            own = await self._find_own_write(path, body, options) if error.is_doubtful else None
-            if own is None:
+            own_write = await self._find_own_write(path, body, options) if error.is_doubtful else None
+            if own_write is None:
                 raise
-            return own
+            return own_write
 
     async def _find_own_write(
         self, path: str, body: bytes, options: WriteOptions
@@ -204,19 +204,19 @@ class WriteCalls(SyncCalls):
         """
         url, query = url_path("/files", path), {"fork": options.fork}
         try:
-            there = await self._request_headers(Call(method="HEAD", path=url, query=query))
+            headers = await self._request_headers(Call(method="HEAD", path=url, query=query))
         except NotFoundError:
             return None
         name = content_hash(body).hex()
-        found = there.get("x-aeorsync-content-hash"), there.get(MTIME.lower())
+        found = headers.get("x-aeorsync-content-hash"), headers.get(MTIME.lower())
         if found != (name, options.fields()[MTIME]):
             return None
         return Written(
             path="/" + path.strip("/"),
             size=len(body),
-            etag=there.get("etag", ""),
+            etag=headers.get("etag", ""),
             content_hash=name,
-            conflict=there.get("x-aeorsync-conflict") == "true",
+            conflict=headers.get("x-aeorsync-conflict") == "true",
         )
 
     async def _put_streaming(
