@@ -43,7 +43,7 @@ _folders: Final = WeakSet["PrivateFolder"]()
 
 def _reset_clients_after_fork() -> None:
     for client in (*_clients, *_folders):
-        client._begin_anew()  # noqa: SLF001  # only this module calls it
+        client._reset_after_fork()  # noqa: SLF001  # only this module calls it
 
 
 os.register_at_fork(after_in_child=_reset_clients_after_fork)
@@ -319,7 +319,7 @@ class Client:
         """Support pickling for spawned process pools. The copy opens its own connections."""
         return partial(Client, *self._make.args, **self._make.keywords), ()
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         """After a fork, replace the parent's connections and thread with new ones."""
         self.portal.leave(self.inner)
         self.inner, self.portal = self._make(), Portal()
@@ -442,14 +442,14 @@ class PrivateFolder(Client):
         self.root = root
         self._client = client
         self._secret = secret
-        self._begin_anew()
+        self._reset_after_fork()
         _folders.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:
         """Support pickling for spawned process pools. The pickle contains the folder key."""
         return PrivateFolder, (self._client, self.root, self._secret)
 
-    def _begin_anew(self) -> None:
+    def _reset_after_fork(self) -> None:
         # Imported here: they load the ciphers.
         from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415
         from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
