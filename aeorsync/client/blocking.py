@@ -302,7 +302,7 @@ class Client:
         read: Literal["local", "quorum"] | None = None,
     ) -> None:
         """Create the client without connecting. See `AsyncClient` for the arguments."""
-        self._make = partial(
+        self._create_inner = partial(
             AsyncClient,
             url,
             key,
@@ -311,18 +311,18 @@ class Client:
             consistency=consistency,
             read=read,
         )
-        self.inner: AsyncClient | AsyncPrivateFolder = self._make()
+        self.inner: AsyncClient | AsyncPrivateFolder = self._create_inner()
         self.portal = Portal()
         _clients.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:
         """Support pickling for spawned process pools. The copy opens its own connections."""
-        return partial(Client, *self._make.args, **self._make.keywords), ()
+        return partial(Client, *self._create_inner.args, **self._create_inner.keywords), ()
 
     def _reset_after_fork(self) -> None:
         """After a fork, replace the parent's connections and thread with new ones."""
         self.portal.leave(self.inner)
-        self.inner, self.portal = self._make(), Portal()
+        self.inner, self.portal = self._create_inner(), Portal()
 
     @property
     def address(self) -> str:
