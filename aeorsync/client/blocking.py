@@ -193,7 +193,7 @@ class Reader(io.RawIOBase):
     def readinto(self, buffer: Any, /) -> int:  # noqa: ANN401  # any writable buffer
         """Read the available bytes into a buffer and return their count (0 at the end)."""
         view = memoryview(buffer).cast("B")
-        piece = self._next(len(view)) if view else b""
+        piece = self._next_bytes(len(view)) if view else b""
         view[: len(piece)] = piece
         return len(piece)
 
@@ -211,7 +211,7 @@ class Reader(io.RawIOBase):
         left, began = -1 if size is None else size, self._at
         pieces: list[bytes] = []
         try:
-            while left and (piece := self._next(left, until)):
+            while left and (piece := self._next_bytes(left, until)):
                 pieces.append(piece)
                 left -= len(piece)
                 if until and piece.endswith(until):
@@ -222,7 +222,7 @@ class Reader(io.RawIOBase):
             raise
         return b"".join(pieces)
 
-    def _next(self, size: int, until: bytes = b"") -> bytes:
+    def _next_bytes(self, size: int, until: bytes = b"") -> bytes:
         """Return the next bytes: at most ``size`` unless that is negative, none past ``until``."""
         self._require_open()
         at = self._at - self._piece_at
