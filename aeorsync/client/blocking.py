@@ -144,7 +144,7 @@ class Reader(io.RawIOBase):
         self._manager = manager
         self._download = portal.run(_enter(manager))
         self._start = self._download.at
-        self._at = 0
+        self._position = 0
         self._piece = b""
         self._piece_at = 0
         self.entry: Entry = self._download.entry
@@ -170,17 +170,17 @@ class Reader(io.RawIOBase):
     def tell(self) -> int:
         """Return the offset of the next byte."""
         self._require_open()
-        return self._at
+        return self._position
 
     def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
         """Move to an offset relative to ``whence`` and return the new position."""
         self._require_open()
         size = self._download.stop - self._start
-        origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: size}
+        origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._position, io.SEEK_END: size}
         if whence not in origins or origins[whence] + offset < 0:
             raise ValueError("invalid seek position")
-        self._at = origins[whence] + offset
-        return self._at
+        self._position = origins[whence] + offset
+        return self._position
 
     def read(self, size: int | None = -1) -> bytes:
         """Read ``size`` bytes (fewer only at the end), or by default all remaining bytes."""
@@ -208,7 +208,7 @@ class Reader(io.RawIOBase):
         raise StopIteration
 
     def _read_until(self, size: int | None, until: bytes = b"") -> bytes:
-        left, began = -1 if size is None else size, self._at
+        left, began = -1 if size is None else size, self._position
         pieces: list[bytes] = []
         try:
             while left and (piece := self._next_bytes(left, until)):
@@ -218,21 +218,21 @@ class Reader(io.RawIOBase):
                     break
         except BaseException:
             # Keep the bytes received so far for the next read.
-            self._piece, self._piece_at, self._at = b"".join(pieces), began, began
+            self._piece, self._piece_at, self._position = b"".join(pieces), began, began
             raise
         return b"".join(pieces)
 
     def _next_bytes(self, size: int, until: bytes = b"") -> bytes:
         """Return the next bytes: at most ``size`` unless that is negative, none past ``until``."""
         self._require_open()
-        at = self._at - self._piece_at
+        at = self._position - self._piece_at
         if not 0 <= at < len(self._piece):
-            piece = self._portal.run(_read_piece(self._download, self._start + self._at))
-            self._piece, self._piece_at, at = piece, self._at, 0
+            piece = self._portal.run(_read_piece(self._download, self._start + self._position))
+            self._piece, self._piece_at, at = piece, self._position, 0
         end = len(self._piece) if size < 0 else min(len(self._piece), at + size)
         if until:
             end = self._piece.find(until, at, end) + 1 or end
-        self._at += end - at
+        self._position += end - at
         return self._piece[at:end]
 
     def _require_open(self) -> None:
