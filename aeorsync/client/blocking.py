@@ -146,7 +146,7 @@ class Reader(io.RawIOBase):
         self._start = self._download.at
         self._position = 0
         self._piece = b""
-        self._piece_at = 0
+        self._piece_offset = 0
         self.entry: Entry = self._download.entry
 
     @property
@@ -218,17 +218,17 @@ class Reader(io.RawIOBase):
                     break
         except BaseException:
             # Keep the bytes received so far for the next read.
-            self._piece, self._piece_at, self._position = b"".join(pieces), began, began
+            self._piece, self._piece_offset, self._position = b"".join(pieces), began, began
             raise
         return b"".join(pieces)
 
     def _next_bytes(self, size: int, until: bytes = b"") -> bytes:
         """Return the next bytes: at most ``size`` unless that is negative, none past ``until``."""
         self._require_open()
-        at = self._position - self._piece_at
+        at = self._position - self._piece_offset
         if not 0 <= at < len(self._piece):
             piece = self._portal.run(_read_piece(self._download, self._start + self._position))
-            self._piece, self._piece_at, at = piece, self._position, 0
+            self._piece, self._piece_offset, at = piece, self._position, 0
         end = len(self._piece) if size < 0 else min(len(self._piece), at + size)
         if until:
             end = self._piece.find(until, at, end) + 1 or end
