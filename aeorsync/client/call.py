@@ -238,9 +238,9 @@ class Caller:
         self, call: Call, response_type: type[T], consistency: Consistency | None = None
     ) -> T:
         """Make a call and decode its response as the given type."""
-        return self._json_as(await self._request_bytes(call, consistency), response_type)
+        return self._response_as(await self._request_bytes(call, consistency), response_type)
 
-    def _json_as(self, response: bytes, response_type: type[T]) -> T:
+    def _response_as(self, response: bytes, response_type: type[T]) -> T:
         try:
             return msgspec.json.decode(response, type=response_type)
         except UNREADABLE as error:

@@ -277,7 +277,7 @@ class SyncCalls(Caller):
         The other chunks are durable when the call returns and are retained for a day.
         """
         framed = self._framed_request("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
-        reply = self._json_as(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
+        reply = self._response_as(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
     async def commit(
@@ -376,7 +376,7 @@ class SyncCalls(Caller):
             is_sent = True
             return await self._read_body(outgoing, LONG_TIMEOUT_S if along is None else _DAY_S)
 
-        return self._json_as(
+        return self._response_as(
             await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply
         )
 
@@ -390,7 +390,7 @@ class SyncCalls(Caller):
             NotFoundError: The server has no record of the commit, because it never arrived or is
                 too old.
         """
-        return self._json_as(
+        return self._response_as(
             await self._send(_commit_result_request(op), CALL_TIMEOUT_S), blobs.CommitReply
         )
 

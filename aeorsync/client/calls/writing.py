@@ -187,7 +187,7 @@ class WriteCalls(SyncCalls):
             "PUT", url, body, {**options.fields(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
         )
         try:
-            return self._json_as(await self._send(request, LONG_TIMEOUT_S), Written)
+            return self._response_as(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
             own_write = await self._find_own_write(path, body, options) if error.is_doubtful else None
             if own_write is None:
@@ -233,7 +233,7 @@ class WriteCalls(SyncCalls):
         fields = options.fields()
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
-        return self._json_as(await self._read_body(request, deadline_s=24 * 3600), Written)
+        return self._response_as(await self._read_body(request, deadline_s=24 * 3600), Written)
 
     async def _put_chunks(
         self,
