@@ -174,7 +174,7 @@ class Caller:
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
         self._connection = connection
-        self._patience_s = patience_s
+        self._retry_timeout_s = patience_s
         self._has_responded = False
         self._deduplicates: bool | None = None
 
@@ -196,7 +196,7 @@ class Caller:
 
     def beside(self, kind: type[C]) -> C:
         """Return another group of calls that shares this connection. Close only one of them."""
-        other = kind(self._connection, self._patience_s)
+        other = kind(self._connection, self._retry_timeout_s)
         other._has_responded = self._has_responded  # noqa: SLF001  # an object of the same base class
         return other
 
@@ -303,7 +303,7 @@ class Caller:
             except (UnavailableError, StaleError, RateLimitedError) as error:
                 pause = backoff.next(error)
                 waits_since = began if isinstance(error, SilentError) else clock()
-                end = end or waits_since + self._patience_s
+                end = end or waits_since + self._retry_timeout_s
                 if clock() + pause > end or not await self._should_retry(error, is_repeatable):
                     raise
                 await asyncio.sleep(pause)
