@@ -127,7 +127,7 @@ class EventCalls(Caller):
             async for piece in response.pieces:
                 found = decoder.feed(piece)
                 events = [
-                    self._event(name, data, event_id)
+                    self._build_event(name, data, event_id)
                     for (name, data), event_id in zip(found, decoder.event_ids, strict=True)
                 ]
                 if is_new and decoder.last_event_id:
@@ -136,7 +136,7 @@ class EventCalls(Caller):
                 yield [*events, Event(decoder.last_event_id, _MARK, 0, {})]
         raise UnavailableError(f"{self.address} ended its event stream")
 
-    def _event(self, name: str, data: bytes, event_id: str) -> Event:
+    def _build_event(self, name: str, data: bytes, event_id: str) -> Event:
         try:
             event = msgspec.json.decode(data, type=_EventData)
         except UNREADABLE as error:
