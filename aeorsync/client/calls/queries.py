@@ -149,9 +149,9 @@ class QueryCalls(EventCalls):
         body = _query_body(path, glob, type, size, mtime, created_at, updated_at)
         fields = {"Content-Type": "application/json"}
         request = Request("POST", "/query", msgspec.json.encode(body), fields)
-        return Flow(self._changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
+        return Flow(self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
 
-    async def _changes(
+    async def _events_to_changes(
         self, events: AsyncGenerator[list[Event], None]
     ) -> AsyncGenerator[list[Change], None]:
         async with aclosing(events):
