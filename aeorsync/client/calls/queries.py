@@ -157,9 +157,9 @@ class QueryCalls(EventCalls):
         async with aclosing(events):
             async for batch in events:
                 # Newer servers may send other event types, too.
-                yield [self._change(event) for event in batch if event.kind in _KINDS]
+                yield [self._event_to_change(event) for event in batch if event.kind in _KINDS]
 
-    def _change(self, event: Event) -> Change:
+    def _event_to_change(self, event: Event) -> Change:
         try:
             entry = msgspec.convert(event.payload, Entry) if "path" in event.payload else None
         except UNREADABLE as error:
