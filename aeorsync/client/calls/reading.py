@@ -71,7 +71,7 @@ class Download:
         self._caller = caller
         self._url_path = place
         self._headers = fields
-        self._part: int | None = None
+        self._range_size: int | None = None
         self._end: int | None = None
         self._buffered = memoryview(b"")
         self._stack = AsyncExitStack()
@@ -109,7 +109,7 @@ class Download:
         if at == self.at - len(self._buffered):
             return
         await self.close()
-        self.at, self._buffered, self._part = at, memoryview(b""), _FIRST_RANGE_SIZE
+        self.at, self._buffered, self._range_size = at, memoryview(b""), _FIRST_RANGE_SIZE
         self._is_whole = False
 
     async def read(self, size: int = -1) -> bytes:
@@ -192,9 +192,9 @@ class Download:
         self._end = None
         if self.at or self.stop >= 0:
             end = self.stop
-            if self._part is not None:
-                end = self._end = min(end, self.at + self._part)
-                self._part *= 2
+            if self._range_size is not None:
+                end = self._end = min(end, self.at + self._range_size)
+                self._range_size *= 2
             last = "" if end < 0 else str(max(self.at, end - 1))
             fields["Range"] = f"bytes={self.at}-{last}"
         return Request("GET", self._url_path, b"", fields, is_stream=True)
