@@ -72,7 +72,7 @@ class Download:
         self._url_path = place
         self._headers = fields
         self._range_size: int | None = None
-        self._end: int | None = None
+        self._range_end: int | None = None
         self._buffered = memoryview(b"")
         self._stack = AsyncExitStack()
         self._pieces: AsyncIterator[bytes] | None = None
@@ -165,7 +165,7 @@ class Download:
                 self._pieces = response.pieces
             return await anext(self._pieces)
         except StopAsyncIteration as error:
-            if self.at == self._end:
+            if self.at == self._range_end:
                 await self.close()  # then request the next range
                 return b""
             broken = UnavailableError(
@@ -189,11 +189,11 @@ class Download:
         fields = {"Accept": "*/*", **self._headers}
         if if_match is not None:
             fields["If-Match"] = if_match
-        self._end = None
+        self._range_end = None
         if self.at or self.stop >= 0:
             end = self.stop
             if self._range_size is not None:
-                end = self._end = min(end, self.at + self._range_size)
+                end = self._range_end = min(end, self.at + self._range_size)
                 self._range_size *= 2
             last = "" if end < 0 else str(max(self.at, end - 1))
             fields["Range"] = f"bytes={self.at}-{last}"
