@@ -140,7 +140,7 @@ class Download:
             rest, self._buffered = self._buffered, memoryview(b"")
             return bytes(rest)
         while self.at < self.stop:
-            piece = await self._next()
+            piece = await self._next_piece()
             if piece:
                 self._interruptions, self._backoff = 0, Backoff()
                 piece = piece[: self.stop - self.at]
@@ -151,7 +151,7 @@ class Download:
         self._verify_hash()
         raise StopAsyncIteration
 
-    async def _next(self) -> bytes:
+    async def _next_piece(self) -> bytes:
         """Return the next piece, or empty bytes if a new request is needed."""
         try:
             if self._pieces is None:
