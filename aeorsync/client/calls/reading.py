@@ -88,7 +88,7 @@ class Download:
         """Send the first request and read the file's metadata from the response."""
         if self.stop >= 0 and self.at > self.stop:
             raise BadRequestError("the byte range ends before it starts")
-        response = await self._caller.patiently_open(self._stack, self._request(if_match))
+        response = await self._caller.patiently_open(self._stack, self._build_request(if_match))
         self.entry = entry_from_headers(path, response.headers)
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
@@ -156,7 +156,7 @@ class Download:
         try:
             if self._pieces is None:
                 response = await self._caller.patiently_open(
-                    self._stack, self._request(self.entry.etag)
+                    self._stack, self._build_request(self.entry.etag)
                 )
                 if response.status != HTTPStatus.PARTIAL_CONTENT:
                     raise BadRequestError(
@@ -185,7 +185,7 @@ class Download:
             raise error from cause
         await self._caller.rest(self._backoff)
 
-    def _request(self, if_match: str | None) -> Request:
+    def _build_request(self, if_match: str | None) -> Request:
         fields = {"Accept": "*/*", **self._headers}
         if if_match is not None:
             fields["If-Match"] = if_match
