@@ -66,7 +66,7 @@ class LocalFile:
         self.facts = facts  # the stat result, or None if the source is not a file on disk
         self._name = name
         self.size = size if facts is None else facts.st_size  # None if unknown
-        self._read = 0
+        self._bytes_read = 0
         self._start = _offset(file)
 
     def read(self, size: int) -> bytes:
@@ -77,7 +77,7 @@ class LocalFile:
             bridge.raise_if_cancelled()
             pieces.append(_require_bytes(piece, self._name))
             size -= len(piece)
-            self._read += len(piece)
+            self._bytes_read += len(piece)
         return b"".join(pieces)
 
     def rewind(self) -> bool:
@@ -85,7 +85,7 @@ class LocalFile:
         if self._start is None:
             return False
         self._file.seek(self._start)  # type: ignore[attr-defined]  # the file is seekable
-        self._read = 0
+        self._bytes_read = 0
         return True
 
     def check(self) -> None:
@@ -97,7 +97,7 @@ class LocalFile:
         if self.facts is None:
             return
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
-        if _change_signature(now) != _change_signature(self.facts) or self._read != now.st_size:
+        if _change_signature(now) != _change_signature(self.facts) or self._bytes_read != now.st_size:
             error = StaleError(
                 f"{self._name} changed while it was read; nothing was stored: try again when "
                 "no program is writing to it"
