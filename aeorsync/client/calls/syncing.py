@@ -210,12 +210,12 @@ class SyncCalls(Caller):
         needed: set[bytes] = set()
         distinct = list(dict.fromkeys(hashes))
         for at in range(0, len(distinct), MAX_CHECKED):
-            needed.update(await self._check(distinct[at : at + MAX_CHECKED]))
+            needed.update(await self._check_batch(distinct[at : at + MAX_CHECKED]))
         if not needed <= set(distinct):
             raise BadRequestError(f"{self.address} requested chunks that were not offered")
         return needed
 
-    async def _check(self, names: list[bytes]) -> list[bytes]:
+    async def _check_batch(self, names: list[bytes]) -> list[bytes]:
         if len(names) >= PACKED_FROM and (await self._cached_config()).packed:
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
