@@ -412,9 +412,9 @@ class SyncCalls(Caller):
         Raises:
             UnavailableError: The response was interrupted. The chunks yielded so far are complete.
         """
-        return Flow(self._chunks(ids, bases, checked=checked))
+        return Flow(self._chunk_batches(ids, bases, checked=checked))
 
-    async def _chunks(
+    async def _chunk_batches(
         self, ids: Sequence[bytes], bases: Bases | None, *, checked: bool
     ) -> AsyncGenerator[Sequence[Chunk | Delta], None]:
         stream = framed.fetch_chunks(
