@@ -90,7 +90,7 @@ class TreeCalls(Caller):
         after: str | None = start
         while after is not None:
             try:
-                page = await self._page(path, {**query, "after": after}, consistency)
+                page = await self._fetch_page(path, {**query, "after": after}, consistency)
             except NotFoundError:
                 if after == start:
                     raise
@@ -106,7 +106,7 @@ class TreeCalls(Caller):
         found: dict[str, Entry] = {}
         at, total = 0, 1
         while at < total:
-            page = await self._page(path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at})
+            page = await self._fetch_page(path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at})
             found.update((entry.path, entry) for entry in page.items)
             at, total = at + MAX_OFFSET_PAGE_ROWS, page.total or 0
         prefix = f"{path.rstrip('/')}/" if query["depth"] else ""
@@ -114,7 +114,7 @@ class TreeCalls(Caller):
         order = sorted((name.split("/"), name) for name in names)
         return [names[name] for parts, name in order if not start or parts > start.split("/")]
 
-    async def _page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
+    async def _fetch_page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
         # The trailing slash prevents the server from returning a file's content.
         url = url_path("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_ROWS, **query}

@@ -72,7 +72,7 @@ def test_an_older_server_is_paged_by_offset(
 
     places = (None, "", "a.txt", "sub/deep", "z")
     as_now = [told(after) for after in places]
-    ask = trees.TreeCalls._page
+    ask = trees.TreeCalls._fetch_page
 
     async def asked(
         self: trees.TreeCalls, path: str, query: trees.Query, _consistency: None = None
@@ -80,7 +80,7 @@ def test_an_older_server_is_paged_by_offset(
         known = {name: value for name, value in query.items() if name != "after"}
         return await ask(self, path, known)
 
-    monkeypatch.setattr(trees.TreeCalls, "_page", asked)
+    monkeypatch.setattr(trees.TreeCalls, "_fetch_page", asked)
     monkeypatch.setattr(trees, "MAX_OFFSET_PAGE_ROWS", 2)
     assert [told(after) for after in places] == as_now
 
