@@ -101,7 +101,7 @@ class Upload:
         self._target = taker
         self._total = total
         self._progress = progress
-        self._done = 0
+        self._bytes_done = 0
 
     async def send(self, cutter: ChunkBatcher) -> None:
         """Upload all chunks of the file that the server lacks."""
@@ -133,9 +133,9 @@ class Upload:
         # remaining bytes is unknown.
         is_all = len(chunks) == len(batch)
         await self._target.send_chunks(chunks, coming=max(0, coming) if is_all else 0)
-        self._done += size
+        self._bytes_done += size
         if self._progress is not None:
-            self._progress(self._done, self._total)
+            self._progress(self._bytes_done, self._total)
 
 
 def pack_all(chunks: Sequence[tuple[bytes, bytes]]) -> list[Chunk]:
