@@ -87,7 +87,7 @@ class _BlockingIterator(Generator[T, None, None]):
             for item in self._items:
                 return item
             # Fetch whole batches, because a thread switch per item would dominate the run time.
-            batch = self._portal.run(_batch(self._source))
+            batch = self._portal.run(_next_batch(self._source))
             if batch is None:
                 raise StopIteration
             self._items = iter(batch)
@@ -106,7 +106,7 @@ class _BlockingIterator(Generator[T, None, None]):
         self._portal.end(self._source.aclose, self._source, waits=False)
 
 
-async def _batch(source: Flow[T]) -> Sequence[T] | None:
+async def _next_batch(source: Flow[T]) -> Sequence[T] | None:
     try:
         return await source.batch()
     except StopAsyncIteration:
