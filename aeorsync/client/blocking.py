@@ -142,7 +142,7 @@ class Reader(io.RawIOBase):
         super().__init__()
         self._portal = portal
         self._manager = manager
-        self._download = portal.run(_enter(manager))
+        self._download = portal.run(_enter_download(manager))
         self._start = self._download.at
         self._position = 0
         self._piece = b""
@@ -260,7 +260,7 @@ async def _read_piece(download: Download, at: int) -> bytes:
     return await anext(download, b"")
 
 
-async def _enter(manager: AbstractAsyncContextManager[Download]) -> Download:
+async def _enter_download(manager: AbstractAsyncContextManager[Download]) -> Download:
     return await manager.__aenter__()
 
 
