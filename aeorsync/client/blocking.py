@@ -243,12 +243,12 @@ class Reader(io.RawIOBase):
         """Release the connection. Calling this more than once has no effect."""
         if not self.closed:
             super().close()
-            self._portal.end(partial(_exit, self._manager), self._manager, self._download)
+            self._portal.end(partial(_exit_download, self._manager), self._manager, self._download)
 
     def __del__(self) -> None:
         if not self.closed and hasattr(self, "_download"):
             super().close()
-            leave = partial(_exit, self._manager)
+            leave = partial(_exit_download, self._manager)
             self._portal.end(leave, self._manager, self._download, waits=False)
 
 
@@ -264,7 +264,7 @@ async def _enter_download(manager: AbstractAsyncContextManager[Download]) -> Dow
     return await manager.__aenter__()
 
 
-async def _exit(manager: AbstractAsyncContextManager[Download]) -> None:
+async def _exit_download(manager: AbstractAsyncContextManager[Download]) -> None:
     await manager.__aexit__(None, None, None)
 
 
