@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 
-LONGEST_LINE: Final = 16 * MIB
+MAX_LINE_SIZE: Final = 16 * MIB
 _clients: Final = WeakSet["Client"]()
 _folders: Final = WeakSet["PrivateFolder"]()
 
@@ -202,8 +202,8 @@ class Reader(io.RawIOBase):
         return self._read_until(size, b"\n")
 
     def __next__(self) -> bytes:
-        """Return the next line, split at `LONGEST_LINE` bytes to limit memory use."""
-        if line := self.readline(LONGEST_LINE):
+        """Return the next line, split at `MAX_LINE_SIZE` bytes to limit memory use."""
+        if line := self.readline(MAX_LINE_SIZE):
             return line
         raise StopIteration
 
