@@ -62,7 +62,7 @@ MAX_RESPONSE_SIZE: Final = 128 * MIB
 """Maximum size of a JSON response. A diff page may list all chunks of a huge file."""
 FIRST_PAUSE_S: Final = 0.1
 MAX_PAUSE_S: Final = 5.0
-_READING: Final = frozenset({"GET", "HEAD"})
+_READ_METHODS: Final = frozenset({"GET", "HEAD"})
 IDEMPOTENT: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
 Query = Mapping[str, str | int | bool | None]
@@ -107,7 +107,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     def request(self, consistency: Consistency | None = None) -> Request:
         """Return the HTTP request of this call."""
         body = b"" if self.body is None else msgspec.json.encode(self.body)
-        extra_headers = {} if self.method in _READING else request_id_header()
+        extra_headers = {} if self.method in _READ_METHODS else request_id_header()
         extra_headers |= call_consistency_headers(consistency)
         fields = {"Accept": "application/json", **extra_headers, **(self.headers or {})}
         if body:
