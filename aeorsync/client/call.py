@@ -74,7 +74,7 @@ The value is ``eventual``, ``quorum``, ``strong`` or a number of other nodes. Wi
 
 PATIENCE_S: Final = 20.0
 """Retry timeout in seconds for a server that has responded before."""
-_CONNECTIONS: Final = 16
+_MAX_CONNECTIONS: Final = 16
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
@@ -161,7 +161,7 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
             "the key contains characters that are not valid in an API key or token"
         )
     get_token = None if secret is None else lambda: secret
-    return Connection(url.rstrip("/"), get_token, trust=trust, size=_CONNECTIONS)
+    return Connection(url.rstrip("/"), get_token, trust=trust, size=_MAX_CONNECTIONS)
 
 
 class Caller:
