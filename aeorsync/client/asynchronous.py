@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from aeorsync.client.base import BaseClient
-from aeorsync.client.call import PATIENCE_S, connect, consistency_headers
+from aeorsync.client.call import RETRY_TIMEOUT_S, connect, consistency_headers
 from aeorsync.core.paths import parse
 from aeorsync.remote.connection import Connection
 
@@ -33,7 +33,7 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
         key: str | None = None,
         *,
         authorities: Path | None = None,
-        patience_s: float = PATIENCE_S,
+        patience_s: float = RETRY_TIMEOUT_S,
         consistency: str | int | None = None,
         read: Literal["local", "quorum"] | None = None,
         connection: Connection | None = None,

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, S
 from weakref import WeakSet
 
 from aeorsync.client.asynchronous import AsyncClient
-from aeorsync.client.call import PATIENCE_S
+from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Entry
@@ -297,7 +297,7 @@ class Client:
         key: str | None = None,
         *,
         authorities: Path | None = None,
-        patience_s: float = PATIENCE_S,
+        patience_s: float = RETRY_TIMEOUT_S,
         consistency: str | int | None = None,
         read: Literal["local", "quorum"] | None = None,
     ) -> None:

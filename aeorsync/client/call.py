@@ -15,7 +15,7 @@ retried only if the server reported that it did nothing.
     FailedError, UntrustedError,     never (see `remote.messages` for the rule)
     FullError, all others
 
-If the server sends a retry delay, the client waits that long, up to `PATIENCE_S`.
+If the server sends a retry delay, the client waits that long, up to `RETRY_TIMEOUT_S`.
 """
 
 import asyncio
@@ -72,7 +72,7 @@ Consistency: TypeAlias = str | int
 The value is ``eventual``, ``quorum``, ``strong`` or a number of other nodes. With any value except
 ``eventual``, reads return the state of a majority of the nodes."""
 
-PATIENCE_S: Final = 20.0
+RETRY_TIMEOUT_S: Final = 20.0
 """Retry timeout in seconds for a server that has responded before."""
 _MAX_CONNECTIONS: Final = 16
 

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.client.call import PATIENCE_S, Call, connect, consistency_headers, url_path
+from aeorsync.client.call import RETRY_TIMEOUT_S, Call, connect, consistency_headers, url_path
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 
@@ -18,7 +18,7 @@ class FolderClient(SyncCalls):
         key: str | None = None,
         *,
         authorities: Path | None = None,
-        patience_s: float = PATIENCE_S,
+        patience_s: float = RETRY_TIMEOUT_S,
         consistency: str | int | None = None,
     ) -> None:
         """Create the client without connecting. See `AsyncClient` for the arguments.

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from aeorsync import AsyncClient
-from aeorsync.client.call import PATIENCE_S
+from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
@@ -53,7 +53,7 @@ class Synced:
 
     async def _sync(self, options: Options, look: ScanScope | None = None) -> Outcome:
         self.events = []
-        patience_s = PATIENCE_S if self.consistency is None else 0
+        patience_s = RETRY_TIMEOUT_S if self.consistency is None else 0
         async with AsyncClient(
             self.node.url, self.key(), consistency=self.consistency, patience_s=patience_s
         ) as client:

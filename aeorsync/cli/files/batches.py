@@ -21,7 +21,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
-from aeorsync.client.call import PATIENCE_S, Backoff
+from aeorsync.client.call import RETRY_TIMEOUT_S, Backoff
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.config.settings import Exit
 from aeorsync.core.chunks.chunking import PLAIN
@@ -228,6 +228,6 @@ class _RetryTimer:
         now = self._clock.monotonic()
         if done > self._done:
             self._done, self._since, self._pauses = done, now, Backoff()
-        if not error.is_passing or now - self._since > PATIENCE_S:
+        if not error.is_passing or now - self._since > RETRY_TIMEOUT_S:
             raise error
         await client.rest(self._pauses)

@@ -40,7 +40,7 @@ from aeorsync.cli.sync.record_lookup import look_up_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
-from aeorsync.client.call import PATIENCE_S
+from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
@@ -247,7 +247,7 @@ class FolderRunner:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            patience_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else PATIENCE_S
+            patience_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else RETRY_TIMEOUT_S
             client = FolderClient(
                 node.url,
                 node.key,

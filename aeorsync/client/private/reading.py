@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn
 from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
-from aeorsync.client.call import PATIENCE_S, Consistency, Query
+from aeorsync.client.call import RETRY_TIMEOUT_S, Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
@@ -68,7 +68,7 @@ class PrivateReadCalls(BaseClient):
     is_private = True
 
     def __init__(self, node: BaseClient, root: str, key: FolderKey) -> None:
-        super().__init__(_RejectingConnection(node.address, root), PATIENCE_S)
+        super().__init__(_RejectingConnection(node.address, root), RETRY_TIMEOUT_S)
         self.root = root
         self.store = EncryptedStore(node, root, key)
         self._node = node
