@@ -63,7 +63,7 @@ MAX_RESPONSE_SIZE: Final = 128 * MIB
 FIRST_PAUSE_S: Final = 0.1
 MAX_PAUSE_S: Final = 5.0
 _READ_METHODS: Final = frozenset({"GET", "HEAD"})
-IDEMPOTENT: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
+IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
 Query = Mapping[str, str | int | bool | None]
 Consistency: TypeAlias = str | int
@@ -102,7 +102,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_repeatable(self) -> bool:
         """Whether the call is safe to retry."""
-        return self.method in IDEMPOTENT if self.may_repeat is None else self.may_repeat
+        return self.method in IDEMPOTENT_METHODS if self.may_repeat is None else self.may_repeat
 
     def request(self, consistency: Consistency | None = None) -> Request:
         """Return the HTTP request of this call."""
