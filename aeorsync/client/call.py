@@ -332,7 +332,7 @@ class Caller:
         return self._deduplicates
 
 
-class Items(msgspec.Struct, Generic[T], frozen=True):
+class ItemsPage(msgspec.Struct, Generic[T], frozen=True):
     """A list or one page of a list. ``next`` is the cursor for the following page."""
 
     items: list[T]

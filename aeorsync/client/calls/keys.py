@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from aeorsync.client.call import Call, Caller, Consistency, Items
+from aeorsync.client.call import Call, Caller, Consistency, ItemsPage
 from aeorsync.client.model import Key, PublicLink
 from aeorsync.errors import DeniedError
 
@@ -123,8 +123,8 @@ class KeyCalls(Caller):
 
     async def _key_list(self, path: str, consistency: Consistency | None) -> list[Key]:
         # One of the two paths returns a list, the other an object with a list.
-        response_type: Any = list[Key] | Items[Key]
-        reply: list[Key] | Items[Key] = await self._request_json(
+        response_type: Any = list[Key] | ItemsPage[Key]
+        reply: list[Key] | ItemsPage[Key] = await self._request_json(
             Call(method="GET", path=path), response_type, consistency
         )
         return reply if isinstance(reply, list) else reply.items

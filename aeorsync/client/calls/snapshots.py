@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, Items, url_path
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
 from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import merge_versions
@@ -130,7 +130,7 @@ class VersionCalls(MomentCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(method="GET", path="/versions/snapshots")
-        return (await self._request_json(call, Items[Snapshot], consistency)).items
+        return (await self._request_json(call, ItemsPage[Snapshot], consistency)).items
 
     async def snapshot(
         self,
@@ -190,7 +190,7 @@ class VersionCalls(MomentCalls):
         """
         return (
             await self._request_json(
-                Call(method="GET", path="/versions/forks"), Items[Fork], consistency
+                Call(method="GET", path="/versions/forks"), ItemsPage[Fork], consistency
             )
         ).items
 
@@ -241,7 +241,7 @@ class VersionCalls(MomentCalls):
             call = Call(
                 method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_TIMEOUT_S
             )
-            page = await self._request_json(call, Items[Difference], consistency)
+            page = await self._request_json(call, ItemsPage[Difference], consistency)
             found += page.items
             after = page.next
             if after is None:

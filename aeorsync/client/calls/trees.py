@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, Items, Query, url_path
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, ItemsPage, Query, url_path
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -448,7 +448,7 @@ class TreeCalls(Caller):
         after = "" if limit is None else None
         while True:
             call = Call(method="GET", path="/files/deleted", query={**query, "after": after})
-            page = await self._request_json(call, Items[Trashed], consistency)
+            page = await self._request_json(call, ItemsPage[Trashed], consistency)
             found += page.items
             after = page.next
             if after is None:
