@@ -328,7 +328,7 @@ class Caller:
         if self._deduplicates is None:
             with suppress(AeorError):
                 call = Call(method="GET", path="/blobs/config")
-                self._deduplicates = (await self._request_json(call, _Config)).remembers
+                self._deduplicates = (await self._request_json(call, _ServerConfig)).remembers
         return self._deduplicates
 
 
@@ -339,7 +339,7 @@ class ItemsPage(msgspec.Struct, Generic[T], frozen=True):
     next: str | None = None
 
 
-class _Config(msgspec.Struct, frozen=True):
+class _ServerConfig(msgspec.Struct, frozen=True):
     """The part of the server's configuration that this module needs."""
 
     remembers: bool = False
