@@ -54,7 +54,7 @@ from aeorsync.wire.headers import CONSISTENCY, READ
 from aeorsync.wire.limits import MIB
 
 T = TypeVar("T")
-C = TypeVar("C", bound="Caller")
+C = TypeVar("C", bound="BaseCalls")
 
 LONG_TIMEOUT_S: Final = 600.0
 """Timeout in seconds for a request that processes a whole tree."""
@@ -164,7 +164,7 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
     return Connection(url.rstrip("/"), get_token, trust=trust, size=_MAX_CONNECTIONS)
 
 
-class Caller:
+class BaseCalls:
     """Base class of all groups of API calls, which sends requests to one server.
 
     Args:

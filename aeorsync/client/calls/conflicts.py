@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.client.call import Call, Caller, Consistency, url_path
+from aeorsync.client.call import Call, BaseCalls, Consistency, url_path
 from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
 
@@ -17,7 +17,7 @@ class Conflicts(msgspec.Struct, frozen=True):
     next: str | None = None
 
 
-class ConflictCalls(Caller):
+class ConflictCalls(BaseCalls):
     """Calls that list and resolve conflicts."""
 
     async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.client.call import Backoff, Caller, Query, format_query
+from aeorsync.client.call import Backoff, BaseCalls, Query, format_query
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Event
 from aeorsync.errors import (
@@ -35,7 +35,7 @@ _MARK: Final = ""
 _HIDDEN_BY_DEFAULT: Final = frozenset({_MARK, CONNECTED, DISCONNECTED, "heartbeat"})
 
 
-class EventCalls(Caller):
+class EventCalls(BaseCalls):
     """Calls that subscribe to server events."""
 
     def events(

@@ -3,12 +3,12 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from aeorsync.client.call import Call, Caller, Consistency, ItemsPage
+from aeorsync.client.call import Call, BaseCalls, Consistency, ItemsPage
 from aeorsync.client.model import Key, PublicLink
 from aeorsync.errors import DeniedError
 
 
-class KeyCalls(Caller):
+class KeyCalls(BaseCalls):
     """Calls that manage keys. A root key manages all users' keys, others only their own."""
 
     async def keys(self, *, consistency: Consistency | None = None) -> Sequence[Key]:

@@ -19,7 +19,7 @@ import msgspec
 from aeorsync.client.call import (
     Backoff,
     Call,
-    Caller,
+    BaseCalls,
     Consistency,
     Query,
     call_consistency_headers,
@@ -208,7 +208,7 @@ class Download:
             )
 
 
-class ReadCalls(Caller):
+class ReadCalls(BaseCalls):
     """Calls that read metadata and stream files."""
 
     async def stat(

@@ -2,11 +2,11 @@
 
 from typing import Literal
 
-from aeorsync.client.call import Call, Caller, Query
+from aeorsync.client.call import Call, BaseCalls, Query
 from aeorsync.client.model import Found
 
 
-class SearchCalls(Caller):
+class SearchCalls(BaseCalls):
     """Calls that use a server's full-text index."""
 
     async def search_texts(

@@ -2,12 +2,12 @@
 
 from typing import Any, Literal
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, BaseCalls
 
 Json = dict[str, Any]
 
 
-class NodeCalls(Caller):
+class NodeCalls(BaseCalls):
     """Calls that report on and control a node and its peer connections."""
 
     async def health(self) -> Json:

@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.client.call import (
     LONG_TIMEOUT_S,
     Call,
-    Caller,
+    BaseCalls,
     Consistency,
     call_consistency_headers,
     url_path,
@@ -68,7 +68,7 @@ _LARGE: Final = MIB
 """Minimum size in bytes of a request body that is streamed."""
 
 
-class SyncCalls(Caller):
+class SyncCalls(BaseCalls):
     """The low-level calls that a sync client needs."""
 
     _config: blobs.ConfigReply | None = None

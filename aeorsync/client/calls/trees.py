@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, ItemsPage, Query, url_path
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, BaseCalls, Consistency, ItemsPage, Query, url_path
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -30,7 +30,7 @@ Entries = Flow
 """The released name of `Flow`."""
 
 
-class TreeCalls(Caller):
+class TreeCalls(BaseCalls):
     """Calls that list and modify folders and paths."""
 
     def list(  # noqa: PLR0913  # listing options
