@@ -40,7 +40,7 @@ class Flow(AsyncGenerator[T, None]):
             raise StopAsyncIteration
         if self._pending is None:
             # Use a separate task, because cancelling a generator closes it.
-            self._pending = asyncio.create_task(_next(self._batches))
+            self._pending = asyncio.create_task(_next_batch(self._batches))
             self._pending.add_done_callback(_retrieve_exception)
         pending = self._pending
         await asyncio.wait((pending,))
@@ -81,5 +81,5 @@ def _retrieve_exception(task: asyncio.Task[Any]) -> None:
         task.exception()
 
 
-async def _next(batches: AsyncGenerator[Sequence[T], None]) -> Sequence[T] | None:
+async def _next_batch(batches: AsyncGenerator[Sequence[T], None]) -> Sequence[T] | None:
     return await anext(batches, None)
