@@ -25,7 +25,7 @@ from weakref import WeakSet
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reading import Download
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Entry
 from aeorsync.runtime.concurrency.loop_thread import Calls, Portal
 from aeorsync.wire.limits import MIB
@@ -71,12 +71,12 @@ def _wrap_coroutine(
 
 
 class _BlockingIterator(Generator[T, None, None]):
-    """A blocking iterator over a `Flow`.
+    """A blocking iterator over a `BatchedIterator`.
 
     Any thread may close the iterator, which also ends a blocked ``next()``.
     """
 
-    def __init__(self, portal: Portal, source: Flow[T]) -> None:
+    def __init__(self, portal: Portal, source: BatchedIterator[T]) -> None:
         self._portal = portal
         self._source = source
         self._items: Iterator[T] = iter(())
@@ -106,7 +106,7 @@ class _BlockingIterator(Generator[T, None, None]):
         self._portal.end(self._source.aclose, self._source, waits=False)
 
 
-async def _next_batch(source: Flow[T]) -> Sequence[T] | None:
+async def _next_batch(source: BatchedIterator[T]) -> Sequence[T] | None:
     try:
         return await source.batch()
     except StopAsyncIteration:
@@ -121,7 +121,7 @@ def _wrap_generator(
         client: "Client", /, *args: P.args, **kwargs: P.kwargs
     ) -> Generator[T, None, None]:
         source = getattr(client.inner, method.__name__)(*args, **kwargs)
-        if not isinstance(source, Flow):
+        if not isinstance(source, BatchedIterator):
             raise TypeError(method.__name__)
         return _BlockingIterator(client.portal, source)
 

@@ -14,7 +14,7 @@ from aeorsync.runtime.concurrency.task_group import end
 T = TypeVar("T")
 
 
-class Flow(AsyncGenerator[T, None]):
+class BatchedIterator(AsyncGenerator[T, None]):
     """An iterator over the items of all batches, bound to one event loop."""
 
     def __init__(self, batches: AsyncGenerator[Sequence[T], None]) -> None:

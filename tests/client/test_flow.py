@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 
 import pytest
 
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from tests.support.loops import run, until
 
 
@@ -27,7 +27,7 @@ class Source:
 def test_cancelled_wait_loses_no_items_and_keeps_the_iterator_open() -> None:
     async def main() -> list[int]:
         source = Source()
-        flow = Flow(source.batches())
+        flow = BatchedIterator(source.batches())
         for _ in range(3):
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(flow), 0.01)
@@ -42,7 +42,7 @@ def test_cancelled_wait_loses_no_items_and_keeps_the_iterator_open() -> None:
 def test_closing_the_iterator_wakes_a_waiting_task() -> None:
     async def main() -> None:
         source = Source()
-        flow = Flow(source.batches())
+        flow = BatchedIterator(source.batches())
         waiting = asyncio.create_task(anext(flow, None))
         await asyncio.sleep(0.01)
         await flow.aclose()
@@ -56,7 +56,7 @@ def test_closing_the_iterator_wakes_a_waiting_task() -> None:
 def test_an_abandoned_iterator_is_closed() -> None:
     async def main() -> None:
         source = Source()
-        flow = Flow(source.batches())
+        flow = BatchedIterator(source.batches())
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(anext(flow), 0.01)
         del flow
@@ -71,7 +71,7 @@ def test_error_is_raised_once_after_the_preceding_items() -> None:
         raise ZeroDivisionError
 
     async def main() -> None:
-        flow = Flow(batches())
+        flow = BatchedIterator(batches())
         assert await anext(flow) == 1
         with pytest.raises(ZeroDivisionError):
             await anext(flow)

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.call import Backoff, BaseCalls, Query, format_query
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Event
 from aeorsync.errors import (
     UNREADABLE,
@@ -80,7 +80,7 @@ class EventCalls(BaseCalls):
             "last": last or None,
         }
         request = Request("GET", f"/system/events{format_query(query)}")
-        return Flow(self._listen(request, wanted_kinds, last_id, reconnect=reconnect))
+        return BatchedIterator(self._listen(request, wanted_kinds, last_id, reconnect=reconnect))
 
     async def _listen(
         self,

@@ -9,7 +9,7 @@ import msgspec
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_ROWS, Sort
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Change, Entry, Event, Page
 from aeorsync.errors import UNREADABLE, BadRequestError
 from aeorsync.remote.messages import Request
@@ -71,7 +71,7 @@ class QueryCalls(EventCalls):
         order = {"sort": sort, "order": "desc" if descending else "asc"}
         body = {**_query_body(path, glob, type, size, mtime, created_at, updated_at), **order}
         state = {"snapshot": snapshot, "fork": fork}
-        return Flow(self._query_pages(body, state, limit, consistency))
+        return BatchedIterator(self._query_pages(body, state, limit, consistency))
 
     async def _query_pages(
         self,
@@ -149,7 +149,7 @@ class QueryCalls(EventCalls):
         body = _query_body(path, glob, type, size, mtime, created_at, updated_at)
         fields = {"Content-Type": "application/json"}
         request = Request("POST", "/query", msgspec.json.encode(body), fields)
-        return Flow(self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
+        return BatchedIterator(self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
 
     async def _events_to_changes(
         self, events: AsyncGenerator[list[Event], None]

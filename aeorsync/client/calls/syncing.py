@@ -32,7 +32,7 @@ from aeorsync.client.calls.chunk_frames import (
     stream_body,
 )
 from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
 from aeorsync.moved import add_released_names
@@ -412,7 +412,7 @@ class SyncCalls(BaseCalls):
         Raises:
             UnavailableError: The response was interrupted. The chunks yielded so far are complete.
         """
-        return Flow(self._chunk_batches(ids, bases, checked=checked))
+        return BatchedIterator(self._chunk_batches(ids, bases, checked=checked))
 
     async def _chunk_batches(
         self, ids: Sequence[bytes], bases: Bases | None, *, checked: bool

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, BaseCalls, Consistency, ItemsPage, Query, url_path
-from aeorsync.client.flow import Flow
+from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
@@ -26,8 +26,8 @@ Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
 
 
 _Pages: TypeAlias = AsyncGenerator[Sequence[Entry], None]
-Entries = Flow
-"""The released name of `Flow`."""
+Entries = BatchedIterator
+"""The released name of `BatchedIterator`."""
 
 
 class TreeCalls(BaseCalls):
@@ -81,7 +81,7 @@ class TreeCalls(BaseCalls):
             raise BadRequestError("after requires ordering by name: omit sort and descending")
         query = {"glob": glob, "depth": depth, "snapshot": snapshot, "fork": fork}
         pages = self._pages_by_name(path, query, after or "", consistency)
-        return Flow(pages if after is not None else _sorted(pages, sort, descending=descending))
+        return BatchedIterator(pages if after is not None else _sorted(pages, sort, descending=descending))
 
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
@@ -142,7 +142,7 @@ class TreeCalls(BaseCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         query = {"name": name, "snapshot": snapshot, "fork": fork}
-        return Flow(self._pages_by_name(path, query, "", consistency))
+        return BatchedIterator(self._pages_by_name(path, query, "", consistency))
 
     def walk(
         self,
@@ -166,7 +166,7 @@ class TreeCalls(BaseCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         state = {"snapshot": snapshot, "fork": fork}
-        return Flow(self._walk_pages(path, depth, state, consistency))
+        return BatchedIterator(self._walk_pages(path, depth, state, consistency))
 
     async def _walk_pages(
         self,
