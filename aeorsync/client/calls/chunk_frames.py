@@ -10,7 +10,7 @@ from aeorsync.wire.limits import FRAME_COST, KIB, MIB
 
 MAX_BATCH_SIZE: Final = 8 * MIB
 """Approximate bytes of chunks in one body."""
-HEADER: Final = framing.encode(Kind.HEADER, b"\x80")
+EMPTY_HEADER_FRAME: Final = framing.encode(Kind.HEADER, b"\x80")
 """An empty header frame."""
 END: Final = framing.encode(Kind.END, b"\x80")
 _COALESCE_SIZE: Final = 16 * KIB

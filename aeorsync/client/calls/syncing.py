@@ -23,7 +23,7 @@ from aeorsync.client.call import (
 )
 from aeorsync.client.calls.chunk_frames import (
     END,
-    HEADER,
+    EMPTY_HEADER_FRAME,
     ChunkProducer,
     batches,
     coalesce,
@@ -250,7 +250,7 @@ class SyncCalls(BaseCalls):
         del after
         path = "/blobs/chunks?volatile=true" if volatile else "/blobs/chunks"
         for batch in batches(chunks):
-            request = self._framed_request(path, HEADER, *frames(batch))
+            request = self._framed_request(path, EMPTY_HEADER_FRAME, *frames(batch))
             if coming:
                 fields = {**request.headers, COMING: str(coming)}
                 request, coming = msgspec.structs.replace(request, headers=fields), 0
@@ -276,7 +276,7 @@ class SyncCalls(BaseCalls):
 
         The other chunks are durable when the call returns and are retained for a day.
         """
-        framed = self._framed_request("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
+        framed = self._framed_request("/blobs/recipes", EMPTY_HEADER_FRAME, *map(encode_recipe, recipes))
         reply = self._response_as(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
