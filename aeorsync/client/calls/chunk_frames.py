@@ -12,7 +12,7 @@ MAX_BATCH_SIZE: Final = 8 * MIB
 """Approximate bytes of chunks in one body."""
 EMPTY_HEADER_FRAME: Final = framing.encode(Kind.HEADER, b"\x80")
 """An empty header frame."""
-END: Final = framing.encode(Kind.END, b"\x80")
+END_FRAME: Final = framing.encode(Kind.END, b"\x80")
 _COALESCE_SIZE: Final = 16 * KIB
 """Pieces of at least this many bytes are not joined with others."""
 ChunkProducer = Callable[[], AsyncIterator[Sequence[Chunk]]]
@@ -75,7 +75,7 @@ async def stream_body(
     async for chunks in along():
         for piece in coalesce(frames(chunks)):
             yield piece
-    yield END
+    yield END_FRAME
 
 
 add_released_names(__name__)

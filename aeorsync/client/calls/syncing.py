@@ -22,7 +22,7 @@ from aeorsync.client.call import (
     url_path,
 )
 from aeorsync.client.calls.chunk_frames import (
-    END,
+    END_FRAME,
     EMPTY_HEADER_FRAME,
     ChunkProducer,
     batches,
@@ -433,12 +433,12 @@ class SyncCalls(BaseCalls):
     ) -> Request:
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
         body: bytes | Stream
-        if (size := sum(map(len, pieces)) + len(END)) < _LARGE:
-            body = b"".join((*pieces, END))
+        if (size := sum(map(len, pieces)) + len(END_FRAME)) < _LARGE:
+            body = b"".join((*pieces, END_FRAME))
         else:
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
-            body = partial(iterate_async, list(coalesce((*pieces, END))))
+            body = partial(iterate_async, list(coalesce((*pieces, END_FRAME))))
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
