@@ -52,7 +52,7 @@ async def iterate_async(pieces: Sequence[bytes | memoryview]) -> AsyncIterator[b
         yield piece
 
 
-def batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
+def split_into_batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
     """Split chunks into batches of about `MAX_BATCH_SIZE` bytes."""
     batch: list[Chunk] = []
     size = 0

@@ -25,7 +25,7 @@ from aeorsync.client.calls.chunk_frames import (
     END_FRAME,
     EMPTY_HEADER_FRAME,
     ChunkProducer,
-    batches,
+    split_into_batches,
     coalesce,
     frames,
     iterate_async,
@@ -249,7 +249,7 @@ class SyncCalls(BaseCalls):
         """
         del after
         path = "/blobs/chunks?volatile=true" if volatile else "/blobs/chunks"
-        for batch in batches(chunks):
+        for batch in split_into_batches(chunks):
             request = self._framed_request(path, EMPTY_HEADER_FRAME, *frames(batch))
             if coming:
                 fields = {**request.headers, COMING: str(coming)}
