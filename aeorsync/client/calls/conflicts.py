@@ -10,7 +10,7 @@ _Body = dict[str, str | None]
 _OLD_SERVER_ERRORS = (" has no version  to give up", "pick one version, or give one up, not both")
 
 
-class Conflicts(msgspec.Struct, frozen=True):
+class ConflictsPage(msgspec.Struct, frozen=True):
     """One page of conflicts in tree order; ``next`` is where the next page begins, if any."""
 
     items: list[Conflict]
@@ -34,7 +34,7 @@ class ConflictCalls(BaseCalls):
         after: str | None = None
         while True:
             call = Call(method="GET", path="/sync/conflicts", query={"after": after})
-            page = await self._request_json(call, Conflicts, consistency)
+            page = await self._request_json(call, ConflictsPage, consistency)
             found += page.items
             after = page.next
             if after is None:
