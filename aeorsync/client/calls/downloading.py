@@ -33,7 +33,7 @@ from aeorsync.wire.limits import MIB
 
 TEMP_PREFIX: Final = ".aeorsync-tmp-"
 _PIECE: Final = MIB
-_NO_LINKS: Final = {errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.EACCES}
+_NO_HARD_LINK_ERRNOS: Final = {errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.EACCES}
 Progress = Callable[[int, int | None], None]
 
 
@@ -303,7 +303,7 @@ class PartialDownload:
             except FileExistsError as error:
                 raise _exists_error(self._to) from error
             except OSError as error:
-                if error.errno not in _NO_LINKS:
+                if error.errno not in _NO_HARD_LINK_ERRNOS:
                     raise
             else:
                 self._temp.unlink()
