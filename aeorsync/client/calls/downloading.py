@@ -32,7 +32,7 @@ from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.limits import MIB
 
 TEMP_PREFIX: Final = ".aeorsync-tmp-"
-_PIECE: Final = MIB
+_BLOCK_SIZE: Final = MIB
 _NO_HARD_LINK_ERRNOS: Final = {errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.EACCES}
 Progress = Callable[[int, int | None], None]
 
@@ -183,7 +183,7 @@ async def _download_into(
             async for piece in download:
                 buffered.append(piece)
                 size += len(piece)
-                if size >= _PIECE:
+                if size >= _BLOCK_SIZE:
                     ready, buffered, size = buffered, [], 0
                     await bridge.run(part.add, ready)
                     if progress is not None:
@@ -241,7 +241,7 @@ class PartialDownload:
             raise ConflictError(f"{self._temp} is not a regular file; remove it and try again")
         if found.st_size > self._entry.size:
             os.ftruncate(self._file, 0)
-        while piece := os.read(self._file, _PIECE):
+        while piece := os.read(self._file, _BLOCK_SIZE):
             self._hasher.update(piece)
             self.size += len(piece)
         return self.size
