@@ -31,8 +31,8 @@ IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout for streams from servers without frequent heartbeats (`wire.headers.PULSE`).
 
 It is one regular heartbeat interval plus a margin."""
-_MARK: Final = ""
-_HIDDEN_BY_DEFAULT: Final = frozenset({_MARK, CONNECTED, DISCONNECTED, "heartbeat"})
+_ID_MARKER_KIND: Final = ""
+_HIDDEN_BY_DEFAULT: Final = frozenset({_ID_MARKER_KIND, CONNECTED, DISCONNECTED, "heartbeat"})
 
 
 class EventCalls(BaseCalls):
@@ -133,7 +133,7 @@ class EventCalls(BaseCalls):
                 if is_new and decoder.last_event_id:
                     events.insert(0, Event(last_id or decoder.last_event_id, CONNECTED, 0, {}))
                     is_new = False
-                yield [*events, Event(decoder.last_event_id, _MARK, 0, {})]
+                yield [*events, Event(decoder.last_event_id, _ID_MARKER_KIND, 0, {})]
         raise UnavailableError(f"{self.address} ended its event stream")
 
     def _build_event(self, name: str, data: bytes, event_id: str) -> Event:
