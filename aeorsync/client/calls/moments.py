@@ -20,7 +20,7 @@ _OLD_SERVER_ERROR: Final = "must say what to bring back"
 """The error that the oldest servers return. Newer ones name the unknown field."""
 
 
-class Preview(NamedTuple):
+class DryRunOptions(NamedTuple):
     """The options of a dry run; see `restore`."""
 
     after: str | None = None
@@ -50,7 +50,7 @@ class MomentCalls(ReadCalls):
         """
         full_path, when = "/" + path.strip("/"), to_epoch_ms(at)
         now = await self._stat_or_none(full_path)
-        then = await self._restore_to_time(full_path, when, Preview())
+        then = await self._restore_to_time(full_path, when, DryRunOptions())
         change = next((one for one in then.changes if one.path == full_path), None)
         if full_path in then.unknown:
             raise NotFoundError(f"the version of {full_path} from that time is no longer retained")
@@ -77,13 +77,13 @@ class MomentCalls(ReadCalls):
         except NotFoundError:
             return None
 
-    async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+    async def _restore_to_time(self, path: str, at: Moment, preview: DryRunOptions | None) -> Restored:
         """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:
             BadRequestError: The time is in the future, or the server is too old.
         """
-        given = {name: one for name, one in (preview or Preview())._asdict().items() if one}
+        given = {name: one for name, one in (preview or DryRunOptions())._asdict().items() if one}
         call = Call(
             method="POST",
             path=url_path("/versions/restore", path) + "/" * (not path.strip("/")),
@@ -96,7 +96,7 @@ class MomentCalls(ReadCalls):
         except BadRequestError as error:
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
                 # Nodes up to 0.1.1907 know only ``after``.
-                return await self._restore_to_time(path, at, Preview(preview.after))
+                return await self._restore_to_time(path, at, DryRunOptions(preview.after))
             if isinstance(error, InvalidFieldError) or error.message.endswith(_OLD_SERVER_ERROR):
                 text = f"{self.address} is too old to support point-in-time history"
                 raise BadRequestError(f"{text}; nothing was changed") from error

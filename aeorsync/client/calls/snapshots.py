@@ -6,7 +6,7 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
-from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
+from aeorsync.client.calls.moments import Moment, MomentCalls, DryRunOptions
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import merge_versions
 from aeorsync.errors import BadRequestError
@@ -107,7 +107,7 @@ class VersionCalls(MomentCalls):
             if consistency is not None:
                 text = "at cannot be combined with a per-call consistency; nothing was changed"
                 raise BadRequestError(text)
-            page = Preview(after, limit, check_content) if dry_run else None
+            page = DryRunOptions(after, limit, check_content) if dry_run else None
             return await self._restore_to_time(path or "/", at, page)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, Preview, to_epoch_ms
+from aeorsync.client.calls.moments import Moment, DryRunOptions, to_epoch_ms
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
@@ -235,7 +235,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 "specify exactly one of a snapshot, a time, or (with a path) a version"
             )
         if at is not None:
-            preview = Preview(after, limit, check_content) if dry_run else None
+            preview = DryRunOptions(after, limit, check_content) if dry_run else None
             return await self._restore_point_in_time(full_path, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
@@ -269,11 +269,11 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         _, current = await self._list_encrypted(top.path, state, None, is_deep=True)
         return {one.path: one for one in (top, *await self._decrypt_entries(current, state))}
 
-    async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+    async def _restore_to_time(self, path: str, at: Moment, preview: DryRunOptions | None) -> Restored:
         return await self._restore_point_in_time(self._require_inside(path), at, None, preview)
 
     async def _restore_point_in_time(
-        self, path: str, at: Moment, consistency: Consistency | None, preview: Preview | None
+        self, path: str, at: Moment, consistency: Consistency | None, preview: DryRunOptions | None
     ) -> Restored:
         check = preview is None or preview.check_content
         reply = await self._differences_since(path, at, check_content=check)
