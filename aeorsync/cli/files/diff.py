@@ -97,7 +97,7 @@ async def _select_versions(
     client: "BaseClient", path: str, ids: list[str], moments: list[int]
 ) -> "list[Version | None]":
     """Return the older and the newer version to compare; None stands for a deletion."""
-    from aeorsync.client.calls.moments import version_of  # noqa: PLC0415  # loaded by now
+    from aeorsync.client.calls.moments import version_from_entry  # noqa: PLC0415  # loaded by now
 
     chosen = [await client.version_at(path, moment) for moment in moments]
     if not moments or ids:
@@ -105,13 +105,13 @@ async def _select_versions(
         named = {one.id: one for one in known}
         for name in ids or [one.id for one in known if one.end is not None][:1]:
             one = named.get(name)
-            chosen.append(one or version_of(await client.stat(path, version=name)))
+            chosen.append(one or version_from_entry(await client.stat(path, version=name)))
     if not chosen:
         raise NotFoundError(f"{path} has no older version that is kept")
     if len(chosen) > 1:
         return [*sorted(chosen, key=lambda one: one.written_at)]
     try:
-        return [*chosen, version_of(await client.stat(path))]
+        return [*chosen, version_from_entry(await client.stat(path))]
     except NotFoundError:
         return [*chosen, None]
 

@@ -59,7 +59,7 @@ class MomentCalls(ReadCalls):
                 raise BadRequestError(f"{full_path} is a folder, and only files have versions")
             if now != await self._stat_or_none(full_path):
                 raise PreconditionError(f"{full_path} was changed concurrently; try again")
-            return version_of(now)
+            return version_from_entry(now)
         if change is None or change.version is None:
             raise NotFoundError(f"{full_path} did not exist at that time")
         return Version(
@@ -103,7 +103,7 @@ class MomentCalls(ReadCalls):
             raise
 
 
-def version_of(entry: Entry) -> Version:
+def version_from_entry(entry: Entry) -> Version:
     """Return the version that an entry shows."""
     return Version(
         id=entry.version or "",
