@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Final, NoReturn, Self
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, MomentCalls
+from aeorsync.client.calls.moments import Moment, PointInTimeCalls
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash, hasher
@@ -37,7 +37,7 @@ _NO_HARD_LINK_ERRNOS: Final = {errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.E
 Progress = Callable[[int, int | None], None]
 
 
-class DownloadCalls(MomentCalls):
+class DownloadCalls(PointInTimeCalls):
     """Calls that download whole files to memory or to disk."""
 
     async def read(

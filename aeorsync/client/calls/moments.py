@@ -28,7 +28,7 @@ class DryRunOptions(NamedTuple):
     check_content: bool = False
 
 
-class MomentCalls(ReadCalls):
+class PointInTimeCalls(ReadCalls):
     """Calls that read or restore the state at a point in time."""
 
     async def version_at(self, path: str, at: Moment) -> Version:

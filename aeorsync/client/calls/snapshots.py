@@ -6,13 +6,13 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
-from aeorsync.client.calls.moments import Moment, MomentCalls, DryRunOptions
+from aeorsync.client.calls.moments import Moment, PointInTimeCalls, DryRunOptions
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import merge_versions
 from aeorsync.errors import BadRequestError
 
 
-class VersionCalls(MomentCalls):
+class VersionCalls(PointInTimeCalls):
     """Calls for version history, restores, snapshots and forks."""
 
     async def history(
