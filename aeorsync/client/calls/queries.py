@@ -16,8 +16,8 @@ from aeorsync.remote.messages import Request
 
 Between: TypeAlias = tuple[int | None, int | None]
 """A minimum and a maximum. None means no limit."""
-Kind: TypeAlias = Literal["enter", "update", "leave", "ready", "reset"]
-_KINDS: Final[dict[str, Kind]] = {kind: kind for kind in get_args(Kind)}
+ChangeKind: TypeAlias = Literal["enter", "update", "leave", "ready", "reset"]
+_KINDS: Final[dict[str, ChangeKind]] = {kind: kind for kind in get_args(ChangeKind)}
 
 
 class QueryCalls(EventCalls):
