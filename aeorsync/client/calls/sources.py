@@ -123,7 +123,7 @@ def open_source(source: Source) -> Iterator[LocalFile]:
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
             yield LocalFile(
-                _IteratorReader(_blocking_iterator(_pieces_of(read))), None, "the stream"
+                _IteratorReader(_blocking_iterator(_read_pieces(read))), None, "the stream"
             )
         else:
             yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
@@ -217,7 +217,7 @@ class _IteratorReader:
         return bytes(piece)
 
 
-async def _pieces_of(read: Callable[[int], Awaitable[bytes]]) -> AsyncIterator[bytes]:
+async def _read_pieces(read: Callable[[int], Awaitable[bytes]]) -> AsyncIterator[bytes]:
     while (piece := await read(MIB)) or piece is None:
         yield piece
 
