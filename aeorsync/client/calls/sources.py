@@ -227,13 +227,13 @@ def _blocking_iterator(source: AsyncIterator[Any]) -> Iterator[object]:
     loop = asyncio.get_running_loop()
 
     def items() -> Iterator[object]:
-        while (item := _wait_for(_next(source), loop)) is not _END:
+        while (item := _wait_for(_next_or_end(source), loop)) is not _END:
             yield item
 
     return items()
 
 
-async def _next(source: AsyncIterator[Any]) -> object:
+async def _next_or_end(source: AsyncIterator[Any]) -> object:
     return await anext(source, _END)
 
 
