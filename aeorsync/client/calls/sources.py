@@ -67,7 +67,7 @@ class LocalFile:
         self._name = name
         self.size = size if facts is None else facts.st_size  # None if unknown
         self._bytes_read = 0
-        self._start = _offset(file)
+        self._start = _seekable_position(file)
 
     def read(self, size: int) -> bytes:
         """Return ``size`` bytes, fewer only at the end. Blocking."""
@@ -178,7 +178,7 @@ def _as_bytes(source: object) -> bytes | None:
         return None
 
 
-def _offset(file: object) -> int | None:
+def _seekable_position(file: object) -> int | None:
     """Return the position of a file, or None if the file is not seekable."""
     seekable = getattr(file, "seekable", None)
     return file.tell() if seekable is not None and seekable() else None  # type: ignore[attr-defined]
