@@ -57,7 +57,7 @@ from aeorsync.wire.sync import (
     SeenRequest,
 )
 
-MAX_CHECKED: Final = 8_192
+MAX_CHECK_HASHES: Final = 8_192
 """Maximum number of hashes in one `check` request."""
 PACKED_FROM: Final = 64
 """Minimum number of chunks for which IDs are sent in binary, if the server supports it."""
@@ -209,8 +209,8 @@ class SyncCalls(BaseCalls):
         """Return the chunks that must be uploaded. The server retains the others for a day."""
         needed: set[bytes] = set()
         distinct = list(dict.fromkeys(hashes))
-        for at in range(0, len(distinct), MAX_CHECKED):
-            needed.update(await self._check_batch(distinct[at : at + MAX_CHECKED]))
+        for at in range(0, len(distinct), MAX_CHECK_HASHES):
+            needed.update(await self._check_batch(distinct[at : at + MAX_CHECK_HASHES]))
         if not needed <= set(distinct):
             raise BadRequestError(f"{self.address} requested chunks that were not offered")
         return needed
