@@ -59,7 +59,7 @@ from aeorsync.wire.sync import (
 
 MAX_CHECK_HASHES: Final = 8_192
 """Maximum number of hashes in one `check` request."""
-PACKED_FROM: Final = 64
+MIN_PACKED_CHUNKS: Final = 64
 """Minimum number of chunks for which IDs are sent in binary, if the server supports it."""
 MAX_SEEN_VERSIONS: Final = 2_000
 """Maximum number of versions in one `seen` request."""
@@ -216,7 +216,7 @@ class SyncCalls(BaseCalls):
         return needed
 
     async def _check_batch(self, names: list[bytes]) -> list[bytes]:
-        if len(names) >= PACKED_FROM and (await self._cached_config()).packed:
+        if len(names) >= MIN_PACKED_CHUNKS and (await self._cached_config()).packed:
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
             return parse_ids(await self._send(request, CALL_TIMEOUT_S))
@@ -338,7 +338,7 @@ class SyncCalls(BaseCalls):
         if not request.op:
             request = msgspec.structs.replace(request, op=randomness.token_hex(16))
         longest = max((len(file.chunks) for file in request.files), default=0)
-        is_packed = longest >= PACKED_FROM and (await self._cached_config()).packed
+        is_packed = longest >= MIN_PACKED_CHUNKS and (await self._cached_config()).packed
         if is_packed:
             request = msgspec.structs.replace(request, files=list(map(_pack, request.files)))
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.client import Client
-from aeorsync.client.calls.syncing import PACKED_FROM
+from aeorsync.client.calls.syncing import MIN_PACKED_CHUNKS
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.connection import Connection
@@ -62,7 +62,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
 def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
     node: NodeProcess, folder: str, sent: list[Request], *, packs: bool
 ) -> None:
-    bodies = [os.urandom(1_100) for _ in range(PACKED_FROM)]
+    bodies = [os.urandom(1_100) for _ in range(MIN_PACKED_CHUNKS)]
     chunks = [Chunk(chunk_id(body), Codec.RAW, len(body), body) for body in bodies]
     ids = [chunk.id for chunk in chunks]
     path = f"{folder}/many"
@@ -84,7 +84,7 @@ def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
     run(main())
     asked = [one.body for one in sent if one.path in {"/blobs/check", "/blobs/commit"}]
     size = sum(len(body) for body in asked if isinstance(body, bytes))
-    assert (size < 2.2 * 32 * PACKED_FROM) == packs
+    assert (size < 2.2 * 32 * MIN_PACKED_CHUNKS) == packs
 
 
 @pytest.mark.parametrize("count", [1, 8, 40])
