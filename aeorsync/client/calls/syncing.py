@@ -64,7 +64,7 @@ MIN_PACKED_CHUNKS: Final = 64
 MAX_SEEN_VERSIONS: Final = 2_000
 """Maximum number of versions in one `seen` request."""
 _DAY_S: Final = 24 * 3600
-_LARGE: Final = MIB
+_MIN_STREAMED_SIZE: Final = MIB
 """Minimum size in bytes of a request body that is streamed."""
 
 
@@ -433,7 +433,7 @@ class SyncCalls(BaseCalls):
     ) -> Request:
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
         body: bytes | Stream
-        if (size := sum(map(len, pieces)) + len(END_FRAME)) < _LARGE:
+        if (size := sum(map(len, pieces)) + len(END_FRAME)) < _MIN_STREAMED_SIZE:
             body = b"".join((*pieces, END_FRAME))
         else:
             # Joining the pieces would copy each byte once more, into new memory.
