@@ -340,7 +340,7 @@ class SyncCalls(BaseCalls):
         longest = max((len(file.chunks) for file in request.files), default=0)
         is_packed = longest >= MIN_PACKED_CHUNKS and (await self._cached_config()).packed
         if is_packed:
-            request = msgspec.structs.replace(request, files=list(map(_pack, request.files)))
+            request = msgspec.structs.replace(request, files=list(map(_pack_chunk_ids, request.files)))
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
@@ -447,7 +447,7 @@ def _commit_result_request(op: str) -> Request:
     return Call(method="GET", path=url_path("/blobs/commits", op)).request()
 
 
-def _pack(file: blobs.CommitFile) -> blobs.CommitFile:
+def _pack_chunk_ids(file: blobs.CommitFile) -> blobs.CommitFile:
     ids = b"".join(map(bytes.fromhex, file.chunks))
     return msgspec.structs.replace(file, chunks=[], chunk_ids=ids)
 
