@@ -8,7 +8,7 @@ import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency
 from aeorsync.client.calls.events import EventCalls
-from aeorsync.client.calls.trees import MAX_ROWS, Sort
+from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
 from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Change, Entry, Event, Page
 from aeorsync.errors import UNREADABLE, BadRequestError
@@ -82,7 +82,7 @@ class QueryCalls(EventCalls):
     ) -> AsyncGenerator[list[Entry], None]:
         after: object = None
         while limit is None or limit > 0:
-            rows = MAX_ROWS if limit is None else min(limit, MAX_ROWS)
+            rows = MAX_PAGE_ROWS if limit is None else min(limit, MAX_PAGE_ROWS)
             call = Call(
                 method="POST",
                 path="/query",

@@ -17,7 +17,7 @@ from aeorsync.moved import add_released_names
 from aeorsync.wire.headers import CONFIRMED
 from aeorsync.wire.limits import MAX_PAGE
 
-MAX_ROWS: Final = 2_000
+MAX_PAGE_ROWS: Final = 2_000
 """Entries requested at a time."""
 MAX_OFFSET_PAGE_ROWS: Final = 25_000
 """Entries requested at a time from an older server, which skips names between pages when files are
@@ -117,7 +117,7 @@ class TreeCalls(BaseCalls):
     async def _fetch_page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
         # The trailing slash prevents the server from returning a file's content.
         url = url_path("/files", path) + ("/" if path.strip("/") else "")
-        query = {"limit": MAX_ROWS, **query}
+        query = {"limit": MAX_PAGE_ROWS, **query}
         call = Call(method="GET", path=url, query=query, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Page, consistency)
 

@@ -24,7 +24,7 @@ def full(http: httpx.Client, folder: str) -> str:
 def test_query_results_do_not_depend_on_the_page_size(
     client: Client, full: str, monkeypatch: pytest.MonkeyPatch, rows: int
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_ROWS", rows)
+    monkeypatch.setattr(queries, "MAX_PAGE_ROWS", rows)
 
     def names(**asked: object) -> list[str]:
         found = client.query(full, **asked)  # type: ignore[arg-type]

@@ -34,7 +34,7 @@ def test_a_folder_is_listed_page_by_page(
 ) -> None:
     names = ["empty", "sub", "a.txt", "b.txt", "link"]
     assert [entry.name for entry in client.list(full)] == names
-    monkeypatch.setattr(trees, "MAX_ROWS", 2)
+    monkeypatch.setattr(trees, "MAX_PAGE_ROWS", 2)
     assert [entry.name for entry in client.list(full)] == names
     kinds = [entry.kind for entry in client.list(full)]
     assert kinds == ["directory", "directory", "file", "file", "symlink"]
@@ -49,7 +49,7 @@ def test_a_folder_is_listed_page_by_page(
 def test_unchanged_entries_are_listed_once_despite_concurrent_deletions(
     client: Client, http: httpx.Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trees, "MAX_ROWS", 3)
+    monkeypatch.setattr(trees, "MAX_PAGE_ROWS", 3)
     for at in range(16):
         store(http, f"{folder}/{at:02d}-{'goes' if at % 2 else 'stays'}")
     seen, went = [], iter(range(1, 16, 2))
@@ -103,7 +103,7 @@ def test_listing_can_be_closed_early(node: NodeProcess, client: Client, full: st
 def test_files_and_folders_are_found_by_a_part_of_their_names(
     client: Client, full: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trees, "MAX_ROWS", 1)
+    monkeypatch.setattr(trees, "MAX_PAGE_ROWS", 1)
     found = [entry.path.removeprefix(full) for entry in client.search("E", full)]
     assert found == ["/empty", "/sub/deep"]
 
