@@ -81,7 +81,7 @@ class TreeCalls(BaseCalls):
             raise BadRequestError("after requires ordering by name: omit sort and descending")
         query = {"glob": glob, "depth": depth, "snapshot": snapshot, "fork": fork}
         pages = self._pages_by_name(path, query, after or "", consistency)
-        return BatchedIterator(pages if after is not None else _sorted(pages, sort, descending=descending))
+        return BatchedIterator(pages if after is not None else _as_one_sorted_page(pages, sort, descending=descending))
 
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
@@ -184,7 +184,7 @@ class TreeCalls(BaseCalls):
                 continue
             query = {"glob": None, "depth": 0, **state}
             async with aclosing(
-                _sorted(self._pages_by_name(current, query, "", consistency), "name")
+                _as_one_sorted_page(self._pages_by_name(current, query, "", consistency), "name")
             ) as pages:
                 try:
                     async for page in pages:
@@ -479,7 +479,7 @@ class TreeCalls(BaseCalls):
         return await self._request_json(call, Undeleted, consistency)
 
 
-async def _sorted(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:
+async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:
     """Yield all entries as one sorted page, with folders first."""
     async with aclosing(pages):
         entries = [entry async for page in pages for entry in page]
