@@ -488,16 +488,16 @@ async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = F
     yield entries
 
 
-def _by_name(entry: Entry) -> tuple[str, str]:
+def _name_sort_key(entry: Entry) -> tuple[str, str]:
     return entry.name.casefold(), entry.path
 
 
 _ORDERS: Final[dict[Sort, Callable[[Entry], Any]]] = {
-    "name": _by_name,
-    "size": lambda entry: (entry.size, _by_name(entry)),
-    "mtime": lambda entry: (entry.mtime, _by_name(entry)),
-    "created_at": lambda entry: (entry.created_at, _by_name(entry)),
-    "updated_at": lambda entry: (entry.updated_at, _by_name(entry)),
+    "name": _name_sort_key,
+    "size": lambda entry: (entry.size, _name_sort_key(entry)),
+    "mtime": lambda entry: (entry.mtime, _name_sort_key(entry)),
+    "created_at": lambda entry: (entry.created_at, _name_sort_key(entry)),
+    "updated_at": lambda entry: (entry.updated_at, _name_sort_key(entry)),
 }
 """The same sort keys that the server uses."""
 
