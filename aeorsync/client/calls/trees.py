@@ -483,7 +483,7 @@ async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = F
     """Yield all entries as one sorted page, with folders first."""
     async with aclosing(pages):
         entries = [entry async for page in pages for entry in page]
-    entries.sort(key=_ORDERS[sort], reverse=descending)
+    entries.sort(key=_SORT_KEYS[sort], reverse=descending)
     entries.sort(key=lambda entry: not entry.is_folder)
     yield entries
 
@@ -492,7 +492,7 @@ def _name_sort_key(entry: Entry) -> tuple[str, str]:
     return entry.name.casefold(), entry.path
 
 
-_ORDERS: Final[dict[Sort, Callable[[Entry], Any]]] = {
+_SORT_KEYS: Final[dict[Sort, Callable[[Entry], Any]]] = {
     "name": _name_sort_key,
     "size": lambda entry: (entry.size, _name_sort_key(entry)),
     "mtime": lambda entry: (entry.mtime, _name_sort_key(entry)),
