@@ -3,7 +3,7 @@
     read and split ──> check ──> send        batch 1
        read and split ──> check ──> send     batch 2     at most `AHEAD` at a time
 
-Memory use is a few batches of `BATCH` bytes, plus the IDs of all chunks of the file.
+Memory use is a few batches of `BATCH_SIZE` bytes, plus the IDs of all chunks of the file.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MIB
 
-BATCH: Final = 4 * MIB
+BATCH_SIZE: Final = 4 * MIB
 AHEAD: Final = 4
 _PIECE: Final = MIB
 
@@ -67,10 +67,10 @@ class ChunkBatcher:
         return self._hasher.hexdigest()
 
     def batch(self) -> dict[bytes, bytes]:
-        """Return about `BATCH` bytes of chunks by ID, or an empty dict at the end."""
+        """Return about `BATCH_SIZE` bytes of chunks by ID, or an empty dict at the end."""
         found: dict[bytes, bytes] = {}
         size = 0
-        while size < BATCH and not self._is_done:
+        while size < BATCH_SIZE and not self._is_done:
             piece = self._head or self._read(_PIECE)
             self._head = b""
             self._hasher.update(piece)
