@@ -1,7 +1,7 @@
 """Uploads a large file by splitting it into chunks and sending those the server lacks.
 
     read and split ──> check ──> send        batch 1
-       read and split ──> check ──> send     batch 2     at most `AHEAD` at a time
+       read and split ──> check ──> send     batch 2     at most `MAX_CONCURRENT_BATCHES` at a time
 
 Memory use is a few batches of `BATCH_SIZE` bytes, plus the IDs of all chunks of the file.
 """
@@ -20,7 +20,7 @@ from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MIB
 
 BATCH_SIZE: Final = 4 * MIB
-AHEAD: Final = 4
+MAX_CONCURRENT_BATCHES: Final = 4
 _PIECE: Final = MIB
 
 
@@ -118,7 +118,7 @@ class Upload:
                     return
                 await self._send(batch, size, coming, is_plain=cutter.chunking is PLAIN)
 
-        await task_group(*(work() for _ in range(AHEAD)))
+        await task_group(*(work() for _ in range(MAX_CONCURRENT_BATCHES)))
 
     async def _send(
         self, batch: dict[bytes, bytes], size: int, coming: int, *, is_plain: bool
