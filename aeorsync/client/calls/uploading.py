@@ -21,7 +21,7 @@ from aeorsync.wire.limits import MIB
 
 BATCH_SIZE: Final = 4 * MIB
 MAX_CONCURRENT_BATCHES: Final = 4
-_PIECE: Final = MIB
+_READ_SIZE: Final = MIB
 
 
 class ChunkTarget(Protocol):
@@ -71,7 +71,7 @@ class ChunkBatcher:
         found: dict[bytes, bytes] = {}
         size = 0
         while size < BATCH_SIZE and not self._is_done:
-            piece = self._head or self._read(_PIECE)
+            piece = self._head or self._read(_READ_SIZE)
             self._head = b""
             self._hasher.update(piece)
             self.size += len(piece)
