@@ -139,11 +139,11 @@ class Upload:
 
 
 def pack_all(chunks: Sequence[tuple[bytes, bytes]]) -> list[Chunk]:
-    """Return chunks in the form in which they are sent; see `pack`."""
-    return [pack(name, plain) for name, plain in chunks]
+    """Return chunks in the form in which they are sent; see `compress_chunk`."""
+    return [compress_chunk(name, plain) for name, plain in chunks]
 
 
-def pack(name: bytes, plain: bytes | memoryview) -> Chunk:
+def compress_chunk(name: bytes, plain: bytes | memoryview) -> Chunk:
     """Return a chunk in the form in which it is sent: compressed if that saves space."""
     small = compress(plain)
     if small is None:
@@ -152,7 +152,7 @@ def pack(name: bytes, plain: bytes | memoryview) -> Chunk:
 
 
 def uncompressed_bytes(chunk: Chunk) -> bytes:
-    """Return the plain bytes of a chunk from `pack`."""
+    """Return the plain bytes of a chunk from `compress_chunk`."""
     return (
         bytes(chunk.stored) if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
     )

@@ -15,7 +15,7 @@ from typing import Final, Self, TypeAlias
 
 import msgspec
 
-from aeorsync.client.calls.uploading import pack
+from aeorsync.client.calls.uploading import compress_chunk
 from aeorsync.core.chunks.chunking import MIN_CHUNK, PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Kind
@@ -137,7 +137,7 @@ def read_wanted_chunks(
                 for name in local.chunk_ids(packed):
                     if name in left:
                         left.remove(name)
-                        chunks.append(pack(name, in_memory.chunks[name]))
+                        chunks.append(compress_chunk(name, in_memory.chunks[name]))
             elif ranges := [
                 chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
             ]:
@@ -193,7 +193,7 @@ def _read_ranges(
     folder = parents.open_parent(source.path)
     with translate_disk_errors(source.path), folder.open(local.name(source.path)) as handle:
         return [
-            pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
+            compress_chunk(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
         ]
 
 

@@ -26,7 +26,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.calls.uploading import pack
+from aeorsync.client.calls.uploading import compress_chunk
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -217,7 +217,7 @@ class NewUpload(LargeUpload):
             coming = self.size - before if len(some) == len(window) else 0
             window.clear()
             if some:
-                await self._send(await bridge.run(lambda: list(starmap(pack, some))), coming)
+                await self._send(await bridge.run(lambda: list(starmap(compress_chunk, some))), coming)
         self.bytes_done += size
         return size > 0
 
