@@ -89,7 +89,7 @@ class ChunkBatcher:
         return found
 
 
-class Upload:
+class ChunkUploader:
     """Uploads the chunks of one file."""
 
     def __init__(

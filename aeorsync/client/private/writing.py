@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
-from aeorsync.client.calls.uploading import ChunkBatcher, Upload
+from aeorsync.client.calls.uploading import ChunkBatcher, ChunkUploader
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReadCalls, require_etag_match
@@ -126,7 +126,7 @@ class PrivateWriteCalls(PrivateReadCalls):
             self._upload_target(path, options),
             ChunkBatcher(local.read, head, self.store.key),
         )
-        await Upload(self._server, local.size, progress).send(batcher)
+        await ChunkUploader(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
         return await self._commit_upload(full_path, batcher, options)
 
