@@ -2,7 +2,7 @@
 
 | file | method | after an interruption |
 | --- | --- | --- |
-| at most `SMALL` bytes | one PUT | the request is retried |
+| at most `MAX_SINGLE_REQUEST_SIZE` bytes | one PUT | the request is retried |
 | larger | the chunks that the server lacks, then one commit | uploaded chunks are kept |
 | larger, into a fork | one streaming PUT | the caller must upload it again |
 
@@ -42,7 +42,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import MODE, MTIME, print_mode, print_mtime
 from aeorsync.wire.limits import MIB
 
-SMALL: Final = MIB
+MAX_SINGLE_REQUEST_SIZE: Final = MIB
 """Maximum size of a file that is uploaded in one request."""
 PIECE: Final = MIB
 _EMPTY_BASE: Final = '""'
@@ -166,8 +166,8 @@ class WriteCalls(SyncCalls):
         )
         with open_source(source) as local:
             options = options.completed(local.facts)
-            head = await bridge.run(local.read, SMALL + 1)
-            if len(head) <= SMALL:
+            head = await bridge.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
+            if len(head) <= MAX_SINGLE_REQUEST_SIZE:
                 await bridge.run(local.check)
                 written = await self._put_small(path, head, options)
             elif fork is not None:
