@@ -44,7 +44,7 @@ from aeorsync.wire.limits import MIB
 
 MAX_SINGLE_REQUEST_SIZE: Final = MIB
 """Maximum size of a file that is uploaded in one request."""
-PIECE: Final = MIB
+READ_SIZE: Final = MIB
 _EMPTY_BASE: Final = '""'
 """The base ETag that means the writer saw no file at the path."""
 OnConflict = Literal["keep", "refuse"]
@@ -226,7 +226,7 @@ class WriteCalls(SyncCalls):
             piece = head
             while piece:
                 yield piece
-                piece = await bridge.run(local.read, PIECE)
+                piece = await bridge.run(local.read, READ_SIZE)
             # Checked before the end is sent, so that a mix of two states is never stored.
             await bridge.run(local.check)
 
