@@ -7,7 +7,7 @@ status.
 
 from typing import Final
 
-UNREADABLE: Final = (ValueError, OverflowError, RecursionError)
+DECODE_ERRORS: Final = (ValueError, OverflowError, RecursionError)
 """The exceptions that a decoder raises for malformed external input.
 
 Errors from msgspec and from invalid UTF-8 are ValueErrors, but excessive nesting is not."""

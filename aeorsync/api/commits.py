@@ -50,7 +50,7 @@ from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.stored_responses import Answer, ResponseKey
 from aeorsync.core.versions import Content, Kind, Vector, clamp_mtime
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     ConflictError,
@@ -289,7 +289,7 @@ def _count_header_changes(header: bytes) -> int:
     """Count a header's changes or origins without parsing them. Ignores lists under 16."""
     try:
         lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_RawHeaderLists))
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return 0
     heads = (bytes(memoryview(one)[:5]) for one in lists)
     *changes, stated = (
@@ -302,7 +302,7 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
     _check_change_count(_count_header_changes(frame.payload))
     try:
         request = _decode(frame.payload)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         # This path is slower, but gives a more specific error.
         request = convert_json(_unpack_header(frame.payload), CommitRequest)
     chunks.register_files(request)
@@ -312,7 +312,7 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
 def _unpack_header(payload: bytes) -> object:
     try:
         return msgspec.msgpack.decode(payload)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"the header is broken: {error}") from error
 
 

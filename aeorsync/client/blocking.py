@@ -54,7 +54,9 @@ def _wrap_coroutine(
 ) -> Callable[Concatenate["Client", P], T]:
     @wraps(method)
     def blocking_call(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        bound_method: Callable[..., Coroutine[Any, Any, T]] = getattr(client.inner, method.__name__)
+        bound_method: Callable[..., Coroutine[Any, Any, T]] = getattr(
+            client.inner, method.__name__
+        )
         portal = client.portal
         progress: Any = kwargs.get("progress")
         if progress is None:

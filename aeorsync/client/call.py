@@ -30,7 +30,7 @@ import msgspec
 
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     RateLimitedError,
@@ -243,7 +243,7 @@ class BaseCalls:
     def _response_as(self, response: bytes, response_type: type[T]) -> T:
         try:
             return msgspec.json.decode(response, type=response_type)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise undecodable_response_error(self.address, response, error) from error
 
     async def _request_bytes(self, call: Call, consistency: Consistency | None = None) -> bytes:

@@ -40,8 +40,12 @@ def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Ver
         if same is None:
             end = "deleted" if newer.change_type == "deleted" else "replaced"
             same = replace(version, end=end)
-        old_versions[same.id] = replace(same, written_at=version.written_at, snapshot=version.snapshot)
-    return current + sorted(old_versions.values(), key=lambda one: (-one.written_at, -one.ended_at))
+        old_versions[same.id] = replace(
+            same, written_at=version.written_at, snapshot=version.snapshot
+        )
+    return current + sorted(
+        old_versions.values(), key=lambda one: (-one.written_at, -one.ended_at)
+    )
 
 
 def _find_deletion(version: Version, old_versions: Iterable[Version]) -> Version | None:

@@ -64,7 +64,7 @@ from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     BadRequestError,
     ConflictError,
     CorruptError,
@@ -508,7 +508,7 @@ def parse_header(frames: Sequence[Frame]) -> OfferHeader:
         raise BadRequestError("the frames do not begin with a header")
     try:
         return msgspec.msgpack.decode(frames[0].payload, type=OfferHeader)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"the header is malformed: {error}") from error
 
 

@@ -23,7 +23,7 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.core.versions import Vector
-from aeorsync.errors import UNREADABLE
+from aeorsync.errors import DECODE_ERRORS
 
 MAX_ETAG_LENGTH = 8192  # characters
 TAG_SIZE = 8  # bytes
@@ -59,7 +59,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
         return None
     try:
         vector: Vector = _DECODER.decode(body)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return None
     is_ascending = all(one[0] < other[0] for one, other in itertools.pairwise(vector))
     return vector if is_ascending else None

@@ -29,7 +29,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from aeorsync.errors import UNREADABLE, BadRequestError, NotFoundError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, NotFoundError
 
 ALL_LEVELS = -1
 """A depth for `merge_patch` that merges objects on all levels."""
@@ -65,7 +65,7 @@ def check_json(text: bytes, what: str) -> None:
     try:
         # Build no Python values, which would block all other threads for ten times as long.
         msgspec.json.decode(text.decode(), type=msgspec.Raw)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"{what} is not JSON: {error}") from error
 
 

@@ -18,7 +18,7 @@ from nacl.bindings import (
 )
 from nacl.exceptions import CryptoError
 
-from aeorsync.errors import UNREADABLE
+from aeorsync.errors import DECODE_ERRORS
 
 RETENTION_MS: Final = 86_400_000
 """How long a response is stored, unless newer responses evict it."""
@@ -78,6 +78,6 @@ class ResponseKey:
             is_packed = data[:1] == _COMPRESSED
             plain = zstandard.ZstdDecompressor().decompress(data[1:]) if is_packed else data[1:]
             response = _decode(plain)
-        except (CryptoError, *UNREADABLE):
+        except (CryptoError, *DECODE_ERRORS):
             return None
         return response if abs(now_ms - response.at_ms) <= RETENTION_MS else None

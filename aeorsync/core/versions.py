@@ -28,7 +28,7 @@ import msgspec
 from aeorsync.core import dots, modes
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.hlc import MAX_STAMP, TICK_BITS
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError
 
 Dot: TypeAlias = tuple[int, int]
 """(incarnation u64, n >= 1): the permanent identifier of a version."""
@@ -244,7 +244,7 @@ def parse_entry(data: bytes) -> Entry:
     """Read an entry that a peer sent, and check every rule of this module."""
     try:
         entry = _entry_decoder.decode(data)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"not an entry: {error}") from error
     if not 1 <= len(entry.versions) <= MAX_VERSIONS:
         raise BadRequestError(f"an entry must have 1 to {MAX_VERSIONS} versions")

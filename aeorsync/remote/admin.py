@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
 from aeorsync.remote.trust import load_trust
@@ -37,6 +37,6 @@ async def request_json(  # the parts of a request
         await connection.close()
     try:
         decoded = msgspec.json.decode(response, type=dict[str, Any] | list[Any])
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"the response from {url} did not come from a node") from error
     return {"items": decoded} if isinstance(decoded, list) else decoded

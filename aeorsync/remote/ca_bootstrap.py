@@ -9,7 +9,7 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-from aeorsync.errors import UNREADABLE, AeorError, NotFoundError, UntrustedError
+from aeorsync.errors import DECODE_ERRORS, AeorError, NotFoundError, UntrustedError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import load_trust, trust_any_certificate, trust_cluster
 
@@ -28,7 +28,7 @@ async def fetch_untrusted_ca(address: str) -> str | None:
         # stops at the padding, but OpenSSL would also trust a certificate appended after it.
         ca_certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
         await _get(address, "/system/health", trust_cluster(ca_certificate))
-    except (NotFoundError, UntrustedError, ssl.SSLError, *UNREADABLE):
+    except (NotFoundError, UntrustedError, ssl.SSLError, *DECODE_ERRORS):
         return None
     return ca_certificate
 

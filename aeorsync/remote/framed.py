@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, UnavailableError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, UnavailableError
 from aeorsync.remote.connection import Connection, Pacer
 from aeorsync.remote.messages import Request
 from aeorsync.runtime.redact import redact
@@ -89,7 +89,7 @@ def error_from_frame(address: str, payload: bytes) -> AeorError:
     """Return the error for an ERROR frame."""
     try:
         text = msgspec.msgpack.decode(payload, type=_ErrorPayload).error
-    except UNREADABLE:
+    except DECODE_ERRORS:
         text = ""
     return UnavailableError(f"{address} aborted the response: {redact(text) or 'no reason'}")
 

@@ -13,7 +13,7 @@ import msgspec
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     NotFoundError,
@@ -115,6 +115,6 @@ async def _post(connection: Connection, path: str, body: object, shape: type[T])
 def _read_json(connection: Connection, data: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=shape)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         text = f"the response from {connection.address} did not come from a node"
         raise BadRequestError(text) from error

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     BusyError,
@@ -204,7 +204,7 @@ def _read_error_body(body: bytes) -> _ErrorBody:
     """Decode the body of an error response, and make its strings safe to display."""
     try:
         decoded = msgspec.json.decode(body, type=_ErrorBody)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         decoded = _ErrorBody(
             "" if _is_html(body) else body[:_MAX_ERROR_LENGTH].decode("utf-8", "replace")
         )

@@ -15,7 +15,7 @@ import msgspec
 from aeorsync.core.hashing import HASH_SIZE, Buffer
 from aeorsync.core.hashing import node_id as tree_node_id
 from aeorsync.core.replication.knowledge import is_vector
-from aeorsync.errors import UNREADABLE, BadRequestError, UnavailableError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, UnavailableError
 from aeorsync.remote import framed
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, Request
@@ -341,7 +341,7 @@ class PeerClient:
     def _parse(self, data: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(data, type=shape)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a malformed response: {error}") from error
 
 
@@ -356,7 +356,7 @@ def read_unchanged_reply(frames: Sequence[Frame]) -> Same | None:
         return None
     try:
         return msgspec.msgpack.decode(frames[0].payload, type=Same)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"a page without a header is malformed: {error}") from error
 
 
@@ -367,7 +367,7 @@ def read_diff_page(address: str, frames: Sequence[Frame]) -> DiffPage:
     try:
         header = msgspec.msgpack.decode(frames[0].payload, type=DiffHeader)
         end = msgspec.msgpack.decode(frames[-1].payload, type=DiffEnd)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"{address} sent a malformed page: {error}") from error
     if end.knowledge is not None and not is_vector(end.knowledge):
         raise BadRequestError(f"{address} sent an invalid knowledge vector")
@@ -390,7 +390,7 @@ def read_tree_nodes(
             if frame.kind is Kind.ENTRIES
             for body in msgspec.msgpack.decode(frame.payload, type=list[bytes])
         ]
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"{address} sent malformed tree nodes: {error}") from error
     bodies = {tree_node_id(body): body for body in found}
     missing = {

@@ -43,7 +43,7 @@ from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import parse_fingerprint
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     BusyError,
@@ -284,6 +284,6 @@ async def _is_standalone(remote: PeerClient) -> bool:
     try:
         response = await remote.connection.call("GET", "/sync/members")
         members = msgspec.json.decode(response, type=_RemoteMemberList)
-    except (NotFoundError, *UNREADABLE):
+    except (NotFoundError, *DECODE_ERRORS):
         return False
     return all(one.is_self or one.removed_at is not None for one in members.items)

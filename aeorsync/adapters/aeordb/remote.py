@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.cluster.peers.records import is_id
 from aeorsync.core.hlc import MAX_AHEAD_MS
 from aeorsync.core.replication.peer_state import ClockEstimate
-from aeorsync.errors import UNREADABLE, BadRequestError, TooLargeError, UnavailableError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, TooLargeError, UnavailableError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
@@ -172,7 +172,7 @@ class AeordbRemote:
     def _parse(self, data: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(data, type=shape)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
 
 

@@ -20,7 +20,7 @@ from typing import Annotated, Final, TypeAlias
 
 import msgspec
 
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.wire.limits import MIB
 
 MAX_FRAME: Final = 64 * MIB
@@ -144,5 +144,5 @@ def parse_message(body: bytes) -> Asked | None:
         raise BadRequestError(f"a message has at most {MAX_VALUES} values")
     try:
         return _decode(body) if _type_of(body).type in _ASKED else None
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"this is not a message of the cluster port: {error}") from error

@@ -32,7 +32,7 @@ from aeorsync.core import hlc
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, join, to_key
 from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
-from aeorsync.errors import UNREADABLE, BadRequestError, CorruptError, OverloadedError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, CorruptError, OverloadedError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, delete_one, put_file
@@ -82,7 +82,7 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
     try:
         fields = msgspec.json.decode(text, type=dict[str, Any])
         plain = msgspec.json.format(bytes(text), indent=-1)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"a record is not a JSON object: {error}") from error
     if len(plain) > MAX_RECORD:
         raise BadRequestError(f"a record has at most {MAX_RECORD} bytes; one has {len(plain)}")

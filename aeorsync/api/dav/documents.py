@@ -13,7 +13,7 @@ from xml.parsers import expat
 from xml.sax.saxutils import quoteattr
 
 from aeorsync.api.web.endpoint import Call
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.wire.limits import KIB
 
 DAV: Final = "{DAV:}"
@@ -50,7 +50,7 @@ def parse_document(body: bytes) -> Element:
     try:
         _check_limits(body)
         return fromstring(body)  # noqa: S314 - it has no document type
-    except (ParseError, expat.ExpatError, LookupError, *UNREADABLE) as error:
+    except (ParseError, expat.ExpatError, LookupError, *DECODE_ERRORS) as error:
         raise BadRequestError(f"the body is not valid XML: {error}") from error
 
 

@@ -16,7 +16,7 @@ from msgspec import inspect
 
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
-from aeorsync.errors import UNREADABLE, BadRequestError, InvalidFieldError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import KIB
 
 T = TypeVar("T")
@@ -48,7 +48,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
         found = msgspec.json.decode(data, type=shape)
     except msgspec.ValidationError as error:
         return _handle_validation_error(_load(data), shape, error, is_lenient=is_lenient)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise _not_json_error(data, error) from error
     if len(data) <= MAX_HANDWRITTEN_SIZE:
         _load(data, _unique_fields)
@@ -123,7 +123,7 @@ def _find_unknown_in_struct(
 def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> object:
     try:
         return json.loads(data, object_pairs_hook=pairs)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise _not_json_error(data, error) from error
 
 

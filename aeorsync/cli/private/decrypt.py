@@ -27,7 +27,7 @@ from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import Seal
 from aeorsync.core.private.slots import Slot
-from aeorsync.errors import UNREADABLE, AeorError, ConflictError, CorruptError, ForgedError
+from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, CorruptError, ForgedError
 from aeorsync.folder.disk import names
 from aeorsync.wire.limits import MIB
 
@@ -74,7 +74,7 @@ def _unlock(store: Path) -> FolderKey:
     kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF))
     members = []
     for file in sorted((store / layout.KEYS).glob("*.json")):
-        with suppress(OSError, ForgedError, *UNREADABLE):
+        with suppress(OSError, ForgedError, *DECODE_ERRORS):
             members.append(
                 vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot))
             )

@@ -27,7 +27,7 @@ import msgspec
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, StartupError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, StartupError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -225,7 +225,7 @@ def parse_sync_marker(data: bytes) -> SyncMarker:
     """Parse a marker, which any user may have written."""
     try:
         sign = msgspec.json.decode(data, type=SyncMarker)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError("another user's sync marker cannot be read") from error
     if not sign.places:
         raise BadRequestError("another user's sync marker contains no path")

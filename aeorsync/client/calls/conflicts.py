@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.client.call import Call, BaseCalls, Consistency, url_path
+from aeorsync.client.call import BaseCalls, Call, Consistency, url_path
 from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
 

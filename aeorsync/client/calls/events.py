@@ -12,7 +12,7 @@ from aeorsync.client.call import Backoff, BaseCalls, Query, format_query
 from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Event
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     BadRequestError,
     FailedError,
     RateLimitedError,
@@ -97,7 +97,9 @@ class EventCalls(BaseCalls):
                 async with aclosing(self._stream(request, last_id)) as stream:
                     async for events in stream:
                         last_id, backoff = events[-1].id or last_id, Backoff()
-                        if wanted := [event for event in events if _is_wanted(event.kind, wanted_kinds)]:
+                        if wanted := [
+                            event for event in events if _is_wanted(event.kind, wanted_kinds)
+                        ]:
                             yield wanted
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
@@ -139,13 +141,17 @@ class EventCalls(BaseCalls):
     def _build_event(self, name: str, data: bytes, event_id: str) -> Event:
         try:
             event = msgspec.json.decode(data, type=_EventData)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
         return Event(event_id, name, event.timestamp, event.payload)
 
 
 def _is_wanted(kind: str, wanted_kinds: frozenset[str]) -> bool:
-    return (kind in wanted_kinds or kind == "reset") if wanted_kinds else kind not in _HIDDEN_BY_DEFAULT
+    return (
+        (kind in wanted_kinds or kind == "reset")
+        if wanted_kinds
+        else kind not in _HIDDEN_BY_DEFAULT
+    )
 
 
 class _EventData(msgspec.Struct, frozen=True):

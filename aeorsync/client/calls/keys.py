@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from aeorsync.client.call import Call, BaseCalls, Consistency, ItemsPage
+from aeorsync.client.call import BaseCalls, Call, Consistency, ItemsPage
 from aeorsync.client.model import Key, PublicLink
 from aeorsync.errors import DeniedError
 

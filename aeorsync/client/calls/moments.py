@@ -77,7 +77,9 @@ class PointInTimeCalls(ReadCalls):
         except NotFoundError:
             return None
 
-    async def _restore_to_time(self, path: str, at: Moment, preview: DryRunOptions | None) -> Restored:
+    async def _restore_to_time(
+        self, path: str, at: Moment, preview: DryRunOptions | None
+    ) -> Restored:
         """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:

@@ -11,7 +11,7 @@ from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
 from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Change, Entry, Event, Page
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.remote.messages import Request
 
 Between: TypeAlias = tuple[int | None, int | None]
@@ -149,7 +149,9 @@ class QueryCalls(EventCalls):
         body = _query_body(path, glob, type, size, mtime, created_at, updated_at)
         fields = {"Content-Type": "application/json"}
         request = Request("POST", "/query", msgspec.json.encode(body), fields)
-        return BatchedIterator(self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
+        return BatchedIterator(
+            self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect))
+        )
 
     async def _events_to_changes(
         self, events: AsyncGenerator[list[Event], None]
@@ -162,7 +164,7 @@ class QueryCalls(EventCalls):
     def _event_to_change(self, event: Event) -> Change:
         try:
             entry = msgspec.convert(event.payload, Entry) if "path" in event.payload else None
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
         return Change(event.id, _KINDS[event.kind], entry)
 

@@ -18,8 +18,8 @@ import msgspec
 
 from aeorsync.client.call import (
     Backoff,
-    Call,
     BaseCalls,
+    Call,
     Consistency,
     Query,
     call_consistency_headers,

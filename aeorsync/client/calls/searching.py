@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-from aeorsync.client.call import Call, BaseCalls, Query
+from aeorsync.client.call import BaseCalls, Call, Query
 from aeorsync.client.model import Found
 
 

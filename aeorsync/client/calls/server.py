@@ -2,7 +2,7 @@
 
 from typing import Any, Literal
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, BaseCalls
+from aeorsync.client.call import LONG_TIMEOUT_S, BaseCalls, Call
 
 Json = dict[str, Any]
 

@@ -97,7 +97,10 @@ class LocalFile:
         if self.facts is None:
             return
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
-        if _change_signature(now) != _change_signature(self.facts) or self._bytes_read != now.st_size:
+        if (
+            _change_signature(now) != _change_signature(self.facts)
+            or self._bytes_read != now.st_size
+        ):
             error = StaleError(
                 f"{self._name} changed while it was read; nothing was stored: try again when "
                 "no program is writing to it"

@@ -15,20 +15,20 @@ import msgspec
 
 from aeorsync.client.call import (
     LONG_TIMEOUT_S,
-    Call,
     BaseCalls,
+    Call,
     Consistency,
     call_consistency_headers,
     url_path,
 )
 from aeorsync.client.calls.chunk_frames import (
-    END_FRAME,
     EMPTY_HEADER_FRAME,
+    END_FRAME,
     ChunkProducer,
-    split_into_batches,
     coalesce,
     frames,
     iterate_async,
+    split_into_batches,
     stream_body,
 )
 from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
@@ -276,7 +276,9 @@ class SyncCalls(BaseCalls):
 
         The other chunks are durable when the call returns and are retained for a day.
         """
-        framed = self._framed_request("/blobs/recipes", EMPTY_HEADER_FRAME, *map(encode_recipe, recipes))
+        framed = self._framed_request(
+            "/blobs/recipes", EMPTY_HEADER_FRAME, *map(encode_recipe, recipes)
+        )
         reply = self._response_as(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
@@ -340,7 +342,9 @@ class SyncCalls(BaseCalls):
         longest = max((len(file.chunks) for file in request.files), default=0)
         is_packed = longest >= MIN_PACKED_CHUNKS and (await self._cached_config()).packed
         if is_packed:
-            request = msgspec.structs.replace(request, files=list(map(_pack_chunk_ids, request.files)))
+            request = msgspec.structs.replace(
+                request, files=list(map(_pack_chunk_ids, request.files))
+            )
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}

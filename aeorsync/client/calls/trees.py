@@ -9,7 +9,15 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, BaseCalls, Consistency, ItemsPage, Query, url_path
+from aeorsync.client.call import (
+    LONG_TIMEOUT_S,
+    BaseCalls,
+    Call,
+    Consistency,
+    ItemsPage,
+    Query,
+    url_path,
+)
 from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -81,7 +89,9 @@ class TreeCalls(BaseCalls):
             raise BadRequestError("after requires ordering by name: omit sort and descending")
         query = {"glob": glob, "depth": depth, "snapshot": snapshot, "fork": fork}
         pages = self._pages_by_name(path, query, after or "", consistency)
-        return BatchedIterator(pages if after is not None else _as_one_sorted_page(pages, sort, descending=descending))
+        return BatchedIterator(
+            pages if after is not None else _as_one_sorted_page(pages, sort, descending=descending)
+        )
 
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
@@ -106,15 +116,21 @@ class TreeCalls(BaseCalls):
         found: dict[str, Entry] = {}
         at, total = 0, 1
         while at < total:
-            page = await self._fetch_page(path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at})
+            page = await self._fetch_page(
+                path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at}
+            )
             found.update((entry.path, entry) for entry in page.items)
             at, total = at + MAX_OFFSET_PAGE_ROWS, page.total or 0
         prefix = f"{path.rstrip('/')}/" if query["depth"] else ""
-        names = {(one.path if prefix else one.name).removeprefix(prefix): one for one in found.values()}
+        names = {
+            (one.path if prefix else one.name).removeprefix(prefix): one for one in found.values()
+        }
         order = sorted((name.split("/"), name) for name in names)
         return [names[name] for parts, name in order if not start or parts > start.split("/")]
 
-    async def _fetch_page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
+    async def _fetch_page(
+        self, path: str, query: Query, consistency: Consistency | None = None
+    ) -> Page:
         # The trailing slash prevents the server from returning a file's content.
         url = url_path("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_PAGE_ROWS, **query}

@@ -189,7 +189,9 @@ class WriteCalls(SyncCalls):
         try:
             return self._response_as(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
-            own_write = await self._find_own_write(path, body, options) if error.is_doubtful else None
+            own_write = (
+                await self._find_own_write(path, body, options) if error.is_doubtful else None
+            )
             if own_write is None:
                 raise
             return own_write

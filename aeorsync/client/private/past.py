@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, DryRunOptions, to_epoch_ms
+from aeorsync.client.calls.moments import DryRunOptions, Moment, to_epoch_ms
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
@@ -269,7 +269,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         _, current = await self._list_encrypted(top.path, state, None, is_deep=True)
         return {one.path: one for one in (top, *await self._decrypt_entries(current, state))}
 
-    async def _restore_to_time(self, path: str, at: Moment, preview: DryRunOptions | None) -> Restored:
+    async def _restore_to_time(
+        self, path: str, at: Moment, preview: DryRunOptions | None
+    ) -> Restored:
         return await self._restore_point_in_time(self._require_inside(path), at, None, preview)
 
     async def _restore_point_in_time(

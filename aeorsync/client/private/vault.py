@@ -30,7 +30,7 @@ from aeorsync.core.private.slots import (
     generated_passphrase,
 )
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     BadRequestError,
     ConflictError,
     CorruptError,
@@ -193,7 +193,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
     kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
     slots = []
     for file in files:
-        with suppress(KeyError, *UNREADABLE):
+        with suppress(KeyError, *DECODE_ERRORS):
             slot = msgspec.json.decode(data[file.path], type=Slot)
             slots.append(StoredSlot(file.path, file.etag or "", slot))
     return kdf, slots

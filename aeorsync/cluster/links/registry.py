@@ -44,7 +44,7 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
+from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -479,7 +479,7 @@ async def _ask_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
         members = msgspec.json.decode(answer, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
         return None if address is None else _seen_from(helper.address, parse_address(address))
-    except (AeorError, *UNREADABLE):
+    except (AeorError, *DECODE_ERRORS):
         return None
 
 

@@ -23,7 +23,7 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import SYSTEM, to_key
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     ConflictError,
@@ -305,7 +305,7 @@ async def _fetch_cluster_identity(
     try:
         response = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_TIMEOUT_S)
         config = msgspec.json.decode(response, type=ConfigReply)
-    except (NotFoundError, *UNREADABLE):
+    except (NotFoundError, *DECODE_ERRORS):
         config = ConfigReply("", 0, "")
     finally:
         await remote.close()

@@ -32,7 +32,7 @@ from blake3 import blake3
 from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.versions import Entry, encode_entry
-from aeorsync.errors import UNREADABLE
+from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.followed import read_record
 from aeorsync.storage.records.members import Members
@@ -241,7 +241,7 @@ class TombstonePolls:
                 if child.version is None or child.entry is None or len(child.entry.versions) > 1:
                     continue
                 data = read_record(self._repository, child.version.content, bytes, _MAX_RECORD)
-                with suppress(*UNREADABLE):
+                with suppress(*DECODE_ERRORS):
                     record = msgspec.msgpack.decode(data or b"", type=kind)
                     if str(record.node_id) == name(child.path):
                         found[record.node_id] = record

@@ -18,7 +18,7 @@ from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows_all_versions
 from aeorsync.core.start_times import predates_start
 from aeorsync.core.versions import Content, Entry, Kind, Version, parse_entry
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
@@ -162,7 +162,7 @@ def _is_absent(repository: Repository, content: Content) -> bool:
 def _parse_items(part: bytes) -> list[Item]:
     try:
         return _decode_items(part)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"a page of changes is not a list of entries: {error}") from error
 
 

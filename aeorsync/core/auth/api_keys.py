@@ -31,7 +31,7 @@ from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
-from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, UnauthorizedError
 
 PREFIX = "aeor_k_"
 SECRET_SIZE = 32  # bytes
@@ -178,7 +178,7 @@ def read_record(kind: type[T], body: bytes, what: str) -> T:
         raise BadRequestError(f"{what} is too long.")
     try:
         return msgspec.json.decode(body, type=kind)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(f"{what} cannot be read.") from error
 
 

@@ -25,7 +25,7 @@ import msgspec
 from blake3 import blake3
 from nacl.bindings import crypto_sign_seed_keypair
 
-from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, UnauthorizedError
 
 ROOT = UUID(int=0)
 SYNC_SCOPE = "sync"
@@ -164,7 +164,7 @@ def verify(key: SigningKey, token: str, now: int) -> Claims:
         raise _invalid_token_error()
     try:
         claims = key.open(token)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise _invalid_token_error() from error
     if claims.expires + LEEWAY <= now:
         raise _invalid_token_error()

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
-from aeorsync.errors import UNREADABLE, ForgedError
+from aeorsync.errors import DECODE_ERRORS, ForgedError
 
 History: TypeAlias = dict[int, int]
 """Maps a writer id to an edit number."""
@@ -77,7 +77,7 @@ def open_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | No
     """
     try:
         seal = msgspec.msgpack.decode(key.decrypt("seal", piece), type=Seal)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise ForgedError("a newer aeorsync wrote it; upgrade this one") from error
     if seal.path != path:
         raise ForgedError("another file of this folder was put in its place")
@@ -128,7 +128,7 @@ def decrypt_deletions(key: FolderKey, piece: bytes) -> Deletions:
     shape = list[tuple[bytes, list[tuple[int, int]]]]
     try:
         rows = msgspec.msgpack.decode(key.decrypt("gone", piece), type=shape)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise ForgedError("a newer aeorsync wrote it; upgrade this one") from error
     return {name: dict(edits) for name, edits in rows}
 
@@ -167,7 +167,7 @@ class Marked(NamedTuple):
         shape = tuple[int, list[tuple[int, int]]]
         try:
             mode, edits = msgspec.msgpack.decode(base64.urlsafe_b64decode(rest), type=shape)
-        except UNREADABLE:
+        except DECODE_ERRORS:
             return cls(marked, {})
         return cls(text, dict(edits), mode)
 

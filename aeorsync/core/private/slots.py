@@ -23,7 +23,7 @@ from nacl.exceptions import CryptoError
 from nacl.pwhash import argon2id
 
 from aeorsync.core.private.keys import CONTEXT, FORMAT, KEY_SIZE, FolderKey
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, ForgedError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, ForgedError
 
 PASSES: Final = 3
 MEMORY: Final = 256 << 20
@@ -56,7 +56,7 @@ class Kdf(msgspec.Struct, frozen=True):
                     " upgrade it. Nothing was changed"
                 )
             kdf = msgspec.json.decode(data, type=cls)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise ForgedError("its kdf.json cannot be read") from error
         is_sane = PASSES <= kdf.passes <= _MAX_PASSES and MEMORY <= kdf.memory <= _MAX_MEMORY
         if kdf.format != FORMAT or len(kdf.salt) != SALT_SIZE or not is_sane:

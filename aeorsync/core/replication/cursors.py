@@ -31,7 +31,7 @@ from typing import Annotated
 import msgspec
 
 from aeorsync.core.paths import MAX_PATH
-from aeorsync.errors import UNREADABLE
+from aeorsync.errors import DECODE_ERRORS
 
 _TAG = b"aeorsync page 1\0"
 _FIXED = struct.Struct(">16sQQB")
@@ -83,7 +83,7 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
     raw = base64.urlsafe_b64decode(plain + "=" * (-len(plain) % 4))
     try:
         cursor = _decoder.decode(raw)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return None
     is_ours = theirs in {"", mark} and format_cursor(cursor, theirs) == text
     return cursor if is_ours else None

@@ -7,7 +7,7 @@ from typing import TypeAlias
 import msgspec
 
 from aeorsync.core.hashing import node_id
-from aeorsync.errors import UNREADABLE, CorruptError
+from aeorsync.errors import DECODE_ERRORS, CorruptError
 
 MAX_LEVEL = 64
 
@@ -38,7 +38,7 @@ def decode_node(body: bytes) -> Node:
     """Read a node and check its form."""
     try:
         node = _decoder.decode(body)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise CorruptError(f"a tree node cannot be read: {error}") from error
     if len(node.keys) != len(node.values) or not 0 <= node.level <= MAX_LEVEL:
         raise CorruptError("a tree node is malformed")

@@ -193,7 +193,8 @@ def _read_ranges(
     folder = parents.open_parent(source.path)
     with translate_disk_errors(source.path), folder.open(local.name(source.path)) as handle:
         return [
-            compress_chunk(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
+            compress_chunk(one.id, read_range(handle, one, folder.settings.chunking)[1])
+            for one in ranges
         ]
 
 

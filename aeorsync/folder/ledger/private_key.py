@@ -11,7 +11,7 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.core.versions import Kind
-from aeorsync.errors import UNREADABLE, CorruptError
+from aeorsync.errors import DECODE_ERRORS, CorruptError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime.command_lines import forget_command
@@ -37,7 +37,7 @@ def read_key(record: Path) -> PrivateKey | None:
         return msgspec.json.decode((record / FILE).read_bytes(), type=PrivateKey)
     except (FileNotFoundError, NotADirectoryError):
         return None
-    except (OSError, *UNREADABLE) as error:
+    except (OSError, *DECODE_ERRORS) as error:
         status = FolderRecord(record).read()
         forget = forget_command(status.local if status else "FOLDER")
         raise CorruptError(

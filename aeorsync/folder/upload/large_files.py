@@ -217,7 +217,9 @@ class NewUpload(LargeUpload):
             coming = self.size - before if len(some) == len(window) else 0
             window.clear()
             if some:
-                await self._send(await bridge.run(lambda: list(starmap(compress_chunk, some))), coming)
+                await self._send(
+                    await bridge.run(lambda: list(starmap(compress_chunk, some))), coming
+                )
         self.bytes_done += size
         return size > 0
 

@@ -25,7 +25,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name, to_key
 from aeorsync.core.replication.knowledge import Ack, is_vector
 from aeorsync.core.versions import Entry, Version
-from aeorsync.errors import UNREADABLE
+from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
@@ -207,7 +207,7 @@ class Members:
         data = read_record(self._repository, version.content, bytes)
         try:
             return msgspec.json.decode(data or b"", type=_Record).removed
-        except UNREADABLE:
+        except DECODE_ERRORS:
             return False
 
     def _ack(self, child: Child) -> Ack | None:
@@ -217,7 +217,7 @@ class Members:
         data = read_record(self._repository, child.version.content, bytes, _MAX_ACK)
         try:
             ack = msgspec.msgpack.decode(data or b"", type=Ack)
-        except UNREADABLE:
+        except DECODE_ERRORS:
             return None
         is_good = str(ack.node_id) == name(child.path) and is_vector(ack.vector)
         return ack if is_good else None

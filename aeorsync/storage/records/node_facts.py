@@ -22,7 +22,7 @@ from aeorsync.core.addresses import parse_address
 from aeorsync.core.labels import is_label, unique_names
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.replication.topology import Topology
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import FollowedRecords, read_record
@@ -67,7 +67,7 @@ def parse_facts(data: bytes) -> NodeFacts:
     """
     try:
         record = msgspec.json.decode(data, type=_Record)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError("a node's metadata cannot be read") from error
     if not record.name or not all(map(is_label, (record.name, record.version, record.zone or ""))):
         raise BadRequestError("a node's metadata contains text that cannot be displayed")

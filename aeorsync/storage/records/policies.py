@@ -33,7 +33,7 @@ from aeorsync.core.policies import (
     to_glob,
 )
 from aeorsync.core.write_permissions import check_writer_policies
-from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
@@ -205,7 +205,7 @@ def parse_policy(data: bytes) -> Policy:
     """Parse the policy in a record."""
     try:
         record = msgspec.json.decode(data, type=_Record)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError("a policy cannot be read") from error
     conflicts = record.conflicts
     return Policy(

@@ -23,7 +23,7 @@ from aeorsync.core.auth.public_links import NO_ITEM, PublicLink, digest
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
-from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
@@ -57,7 +57,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
         """Parse a usage record."""
         try:
             return msgspec.json.decode(body, type=cls)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise BadRequestError("The usage record of a public link cannot be read.") from error
 
     def to_json(self) -> bytes:

@@ -32,7 +32,7 @@ from aeorsync.core.paths import TreePath, from_key, is_inside, join, to_key
 from aeorsync.core.replication.knowledge import Knowledge, is_vector
 from aeorsync.core.versions import Dot, Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import (
-    UNREADABLE,
+    DECODE_ERRORS,
     AeorError,
     BadRequestError,
     PreconditionError,
@@ -266,7 +266,7 @@ def parse_purge(data: bytes) -> tuple[Vector, Current]:
     """Parse an untrusted purge record into the versions seen and the versions to keep."""
     try:
         record = _RECORD.decode(data)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError("the record of a purge cannot be read") from error
     seen, current = (record, None) if isinstance(record, tuple) else (record.seen, record.current)
     if not is_vector(seen):

@@ -18,7 +18,7 @@ import msgspec
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
-from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError
+from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
@@ -187,7 +187,7 @@ def parse_role(data: bytes) -> RoleSettings:
     """Parse the role settings in a record."""
     try:
         return msgspec.json.decode(data, type=RoleSettings)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError("the role of a node cannot be read") from error
 
 

@@ -14,7 +14,7 @@ import msgspec
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.core.versions import Kind
-from aeorsync.errors import UNREADABLE, AeorError, DeniedError
+from aeorsync.errors import DECODE_ERRORS, AeorError, DeniedError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.followed import put_record
@@ -63,7 +63,7 @@ def _read(repository: Repository, sight: VisibleVersions | None) -> Lifecycle:
         return DEFAULT
     try:
         return msgspec.json.decode(b"".join(repository.read(sight.winner.content)), type=Lifecycle)
-    except (AeorError, *UNREADABLE):
+    except (AeorError, *DECODE_ERRORS):
         return DEFAULT
 
 

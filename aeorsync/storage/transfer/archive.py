@@ -21,7 +21,13 @@ from typing import Self, TypeAlias
 import msgspec
 from blake3 import blake3
 
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, ConflictError, UnavailableError
+from aeorsync.errors import (
+    DECODE_ERRORS,
+    AeorError,
+    BadRequestError,
+    ConflictError,
+    UnavailableError,
+)
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk.durable import publish, sync_file
 from aeorsync.storage.store.base import StoredChunk
@@ -226,7 +232,7 @@ class ArchiveReader:
         """Decode the header."""
         try:
             header = msgspec.msgpack.decode(payload, type=Header)
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             raise self._newer_format_error() from error
         if header.format != FORMAT:
             raise self._newer_format_error()

@@ -25,7 +25,7 @@ import msgspec
 
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.versions import Content, Entry, Kind, covers, parse_entry
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader
@@ -220,7 +220,7 @@ def _parse(payload: bytes) -> list[tuple[bytes, Entry]]:
     """Decode and check a page of entries."""
     try:
         items = msgspec.msgpack.decode(payload, type=list[tuple[bytes, bytes]])
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise BadRequestError(
             f"the file contains an invalid page of entries: {error}; nothing was changed"
         ) from error

@@ -28,7 +28,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, to_key
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Content, decode_entry
-from aeorsync.errors import UNREADABLE, AeorError, CorruptError
+from aeorsync.errors import DECODE_ERRORS, AeorError, CorruptError
 from aeorsync.storage.tree.views import View
 
 SNAPSHOTS = join(SYSTEM, "snapshots")
@@ -177,7 +177,7 @@ def parse(data: bytes, shape: type[Record]) -> Record | None:
     """Decode an untrusted record, or return None if it is invalid."""
     try:
         record = msgspec.json.decode(data, type=shape)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return None
     is_sound = all(len(root) == len(_EMPTY) for root in (record.root, record.graves))
     with suppress(ValueError):
