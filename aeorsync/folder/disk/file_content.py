@@ -170,7 +170,10 @@ class ParentDirectoryCache:
         self._close()
 
     def open_parent(self, path: str) -> Directory:
-        """Return the folder that holds a path, as `SafeRoot.open_directory`; valid until the next call."""
+        """Open a path's parent directory, which stays valid until the next call.
+
+        Raises the same errors as `SafeRoot.open_directory`.
+        """
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
             self._close()

@@ -92,7 +92,7 @@ class OpenDirectories:
     """Folders held open while their entries change. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, *, syncs_filesystem: bool = False) -> None:
-        """With ``syncs_filesystem``, `sync` makes the whole disk durable, not only names."""
+        """Prepare the cache. With ``syncs_filesystem``, `sync` syncs the whole file system."""
         self._root = root
         self._directories: dict[str, Directory] = {}
         self._syncs_filesystem = syncs_filesystem
@@ -152,7 +152,10 @@ class OpenDirectories:
             return self._root.open_descriptor(path)
 
     def _require_folders(self, path: str) -> None:
-        """Raise `NotADirectoryConflictError` if the path or an ancestor exists and is not a directory."""
+        """Raise `NotADirectoryConflictError` if the path or an ancestor is not a directory.
+
+        Missing directories are not an error.
+        """
         for ancestor in sorted(local.path_and_ancestors(path)):
             with self._root.open_directory(local.parent(ancestor)) as folder:
                 found = folder.stat(local.name(ancestor))

@@ -98,7 +98,7 @@ class RemoteChangeReader:
         """Prepare the reader.
 
         ``unconfirmed`` and ``unrecorded_downloads`` are left from an interrupted run
-        (`interrupted`). With ``sends``, versions that the server lost are uploaded again.
+        (`interrupted`). With ``may_upload``, versions that the server lost are uploaded again.
         Otherwise the user decides.
         """
         self._unconfirmed = unconfirmed
@@ -127,7 +127,7 @@ class RemoteChangeReader:
         return self._report
 
     def _first_cursor(self) -> str | None:
-        """Return the cursor; an older client's is dropped once, for `_learn_permissions`."""
+        """Return the cursor. An older client's is dropped once, to backfill permissions."""
         if not self._journal.knows_permissions:
             with self._ledger.transaction():
                 self._journal.cursor, self._journal.knows_permissions = None, True
@@ -334,14 +334,14 @@ class RemoteChangeReader:
             elif what is ChangeKind.DELETED:
                 self._has_lost_deletions = True
             elif self._ledger.pending_at(path) is None:
-                # Else it was reported before, as when the server had the same version already.
+                # Otherwise it was reported before, as when the server already had that version.
                 gone.append(path)
         self._journal.unreported_changes.remove(made.keys() - self._report.unreported_edits)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
     def _record_missing(self, listed: set[str]) -> list[str]:
-        """Store as deleted what a complete listing does not contain; return these paths."""
+        """Store the paths that a full listing omits as deleted, and return them."""
         for path in self._unconfirmed.keys() - listed:
             self._match_unconfirmed(path, None)
         gone = [path for path, _ in self._ledger.synced_below() if path not in listed]

@@ -51,9 +51,9 @@ async def defer_forged_paths(
     *,
     sends: bool,
 ) -> VersionStatus:
-    """Return the node's response with the forged paths added to those that must wait.
+    """Return the version status with the forged paths added to those that must wait.
 
-    ``sends`` says whether this pass may write to the node.
+    ``may_upload`` says whether this pass may write to the node.
     """
     for text in await server.collect_warnings(repair=sends):
         context.report(Noted("", text))
@@ -99,7 +99,7 @@ def _exempt_paths(
 
     def is_sent_again(path: str) -> bool:
         state, ended = remote_states.get(path), response.resurrected.get(path)
-        # Where the user has deleted another version, the one that is shown would be fetched.
+        # If the user has deleted another version, the visible one would be downloaded.
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
         return is_deleted_again or context.root.fingerprint(path) is not None
 

@@ -131,7 +131,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
 
 
 def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
-    """Return the local steps of a plan: those before conflict copies are removed, and those after.
+    """Split the local steps into those before and after conflict copies are removed.
 
     A directory can be deleted or replaced only when the conflict copies in it are gone.
     """

@@ -103,7 +103,7 @@ class _Decision:
 
 
 class DeletionGuard:
-    """Checks the plan of one pass: `check` before it is carried out, and `finish` afterwards."""
+    """Checks the plan of one pass. Call `check` before executing it and `finish` after."""
 
     def __init__(
         self,
@@ -164,10 +164,10 @@ class DeletionGuard:
         return True
 
     async def finish(self) -> None:
-        """Forget the releases that were used, and notice what may end a hold.
+        """Remove the releases that were used, and detect changes that may end a hold.
 
         Raises:
-            MassDeletionError: A single run has carried out a release, and holds other deletions.
+            MassDeletionError: A single run has applied a release, but holds other deletions.
         """
         if self._has_held_paths:
             await bridge.run(self._finish)
@@ -175,7 +175,7 @@ class DeletionGuard:
             raise self._error
 
     def _stop_single_run(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
-        """Stop the run; deletions that the user has released are carried out first."""
+        """Stop the run. Deletions that the user has released are applied first."""
         message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
         question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
@@ -228,7 +228,7 @@ class DeletionGuard:
     # Deciding
 
     def _clear_holds_for_restore(self, restore: RestorePass) -> None:
-        """End the holds on what is being restored; the user has asked for these changes."""
+        """End the holds on the restored paths, because the user requested these changes."""
         restoring.keep_unseen(self._context, self._plan, self._seen_response.unseen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
@@ -562,7 +562,7 @@ class DeletionGuard:
     # Recording and reporting
 
     async def _summarize(self, decision: _Decision) -> Hold:
-        """Return the summary of a side's hold; its start stays what it was when it began."""
+        """Return the summary of a side's hold. An existing hold keeps its start time."""
         paths = [*decision.held, *(one.path for one in decision.burst)]
         limit = str(self._options.max_delete)
         hold = self._summaries.get(decision.side)
@@ -608,7 +608,7 @@ class DeletionGuard:
                     recent.forget_deletions(path for path in gone if path.startswith(packed))
 
     def _record_held(self, decisions: list[_Decision], *, stops: bool) -> None:
-        """Bring `Journal.held` up to date; a release that came during the pass stays."""
+        """Update `Journal.held`, keeping any release that arrived during the pass."""
         journal, stored = self._journal, self._stored
         self._ledger.detect_external_writes()
         released_since = {x for x, now in journal.held.all().items() if now and not stored.get(x)}

@@ -1,4 +1,4 @@
-"""Reports a plan instead of carrying it out."""
+"""Reports a plan instead of executing it."""
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.events import Planned, PlannedAction

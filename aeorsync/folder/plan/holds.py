@@ -96,7 +96,7 @@ def forget_held(ledger: Ledger, path: str, spared: Container[str] = ()) -> None:
 
 
 def release_command(root: Path, side: Side) -> str:
-    """Return the command that carries out the held deletions of one side."""
+    """Return the command that applies the held deletions of one side."""
     return command_line("sync", "release", root, f"--delete-{side.value}")
 
 

@@ -52,7 +52,7 @@ class GrowingDirectories:
         *,
         is_watching: bool,
     ) -> set[str]:
-        """Return the postponed paths, and add their directories to `RemainingWork.growing_directories`.
+        """Return the postponed paths, and record their directories in the remaining work.
 
         ``scanned`` are the paths that were scanned, or None for all. Blocking.
         """

@@ -93,7 +93,7 @@ class WithheldFinder:
         scan: Scan,
         local_changes: Mapping[str, LocalChange],
     ) -> None:
-        """Take the last scan of the pass, and what it found."""
+        """Prepare the search, given the last scan of the pass and its changes."""
         self._context = context
         self._journal = context.ledger.journal
         self._options = options

@@ -85,11 +85,11 @@ _NOTHING: Final = ExclusionTree()
 
 
 class _PatternLevel(NamedTuple):
-    """Patterns that hold in a folder and below.
+    """Patterns that apply to a directory and everything below it.
 
     Attributes:
-        inner: The path from the folder of the patterns to the folder in question, with a slash at
-            its end.
+        relative_path: The path from the patterns' directory to the current directory, with a
+            trailing slash.
     """
 
     patterns: Patterns
@@ -186,7 +186,7 @@ class Ignore(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, exclusions=ExclusionTree.of(paths))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
-        """Return the rules of a folder in this one; ``folder`` is None if it is not here."""
+        """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
         if not self.has_any and is_in_git is self.is_in_git:
             return self if folder is None else self.with_file(folder)

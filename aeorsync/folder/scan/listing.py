@@ -27,7 +27,7 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 """The relevant `stat` fields: mode, size, mtime and ctime in nanoseconds, inode."""
 
 GONE: Final[StatFields] = (0, 0, 0, 0, 0)
-"""Stands for an entry that does not exist any more."""
+"""The stat fields of an entry that no longer exists."""
 _AFTER: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
 _SIZE: Final = 20
@@ -67,9 +67,9 @@ class Listing(msgspec.Struct):
 
 
 def read(handle: int, known: Collection[str] | None = None) -> Listing:
-    """List a folder that is held open.
+    """List an open directory.
 
-    Where the disk may list other names than it was given, ``known`` are those that it was given.
+    If the disk may list names in another spelling, ``known`` are the original spellings.
     """
     found = Listing()
     folders, others = found.folders, found.others
@@ -102,9 +102,9 @@ def read_named(handle: int, names: Iterable[str]) -> Listing:
 
 
 def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
-    """Return the digest of a listing; keep the stats in it when they fit into one slice.
+    """Return the digest of a listing, and cache its stats if they fit into one slice.
 
-    ``salt`` is more that has to be the same for equal digests.
+    ``salt`` is additional data that must match for the digests to be equal.
     """
     state = hasher().update(_join_names(listing.folders))
     if len(listing.others) <= SLICE:
@@ -131,7 +131,7 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
 
 
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
-    """Give entries the names that they were given, where the disk lists others."""
+    """Restore the original spelling of names that the disk lists differently."""
     listed = [name for name in (*found.folders, *found.others) if not name.isascii()]
     given = names.original_spellings(handle, filter(is_utf8, listed), known) if listed else {}
     for some in (found.folders, found.others) if given else ():

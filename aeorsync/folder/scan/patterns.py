@@ -55,10 +55,10 @@ class Patterns:
     """A list of patterns."""
 
     def __init__(self, patterns: Sequence[tuple[bool, str]]) -> None:
-        """Compile the patterns, in order: whether each takes out or back in, and its expression.
+        """Compile the patterns in order. Each is given as whether it ignores, and its regex.
 
         Raises:
-            BadRequestError: They are too long, or not valid Unicode.
+            BadRequestError: The patterns are too long, or are not valid Unicode.
         """
         # A set that has too little memory matches nothing; the first expression finds that out.
         self._ignores = [False, *(ignores for ignores, _ in patterns)]

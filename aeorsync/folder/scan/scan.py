@@ -73,7 +73,7 @@ Known: TypeAlias = dict[str, Row]
 
 
 class _Frame(msgspec.Struct):
-    """A folder on the way down."""
+    """An open directory on the scan's stack."""
 
     folder: Directory
     rules: Ignore
@@ -279,7 +279,7 @@ class Scan:
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
     def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
-        """Compare one folder, and note which folders in it come next."""
+        """Compare one directory, and queue its subdirectories."""
         bridge.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
         if self._is_locked(frame):
@@ -310,7 +310,7 @@ class Scan:
             frame.close()
 
     def _is_locked(self, frame: _Frame) -> bool:
-        """Report a folder whose names are scrambled, since its key is not there."""
+        """Whether a directory is encrypted and locked. If so, report it."""
         if not encryption.is_locked(frame.folder.handle):
             return False
         what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
@@ -364,7 +364,7 @@ class DirectoryComparison:
     """
 
     def __init__(self, scan: Scan, folder: Directory, rules: Ignore, since_ns: int) -> None:
-        """Take a folder that is held open; ``since_ns`` is when its listing began to be read."""
+        """Prepare to compare an open directory, whose listing began at ``since_ns``."""
         self._scan = scan
         self._ledger = scan.ledger
         self._folder = folder
@@ -611,7 +611,7 @@ class DirectoryComparison:
     def _copies_gone(
         self, found: Listing, names: AbstractSet[str] | None = None
     ) -> Iterator[LocalChange]:
-        """Yield the conflict copies that were not met; of these ``names``, or of all."""
+        """Yield the conflict copies that the listing lacks, among ``names`` or among all."""
         for path, copy in self._copies.items():
             name = local.name(path)
             if names is not None and name not in names:

@@ -58,7 +58,7 @@ class Origins:
         return sorted(self._sources.keys() & {*uploads, *local.ancestor_folders(paths)})
 
     def for_request(self, paths: Iterable[str], scope: RemoteScope) -> list[CommitOrigin]:
-        """Return the origins of some paths as a commit has them."""
+        """Return the origins of the given paths in the form that a commit request needs."""
         found = []
         for path in paths:
             source = self._sources[path]
@@ -76,7 +76,7 @@ class Origins:
 def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
-        return Origins.none()  # they would tell the node plaintext names
+        return Origins.none()  # origins would reveal plaintext names to the node
     files = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {

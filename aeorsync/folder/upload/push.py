@@ -225,7 +225,7 @@ class _Push:
             upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
         ]
         fresh = ReadResults()
-        # Threads that read small files only wait for each other, and pay for each turn.
+        # Threads that read small files only contend with each other, so let one read at a time.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
             async with turn:
@@ -342,15 +342,16 @@ class _Push:
         return CommitBatch()
 
     def _without_needed(self, batch: CommitBatch) -> CommitBatch:
-        """Leave out folders with something in them that the server did not delete.
+        """Omit the deletion of directories whose contents the server did not delete.
 
-        Without its folder, a later scan would not find out that it is missing here.
+        Without the directory's synced state, a later scan would not detect that it is missing
+        locally.
         """
         needed = self._needed.intersection(delete.path for delete in batch.deletes)
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: CommitBatch, error: FullError) -> CommitBatch:
-        """Report the files that the server has no room for; return the rest, which needs none."""
+        """Report the files that the server has no space for, and return the other changes."""
         files = (upload.path for upload in batch.uploads if upload.content is not None)
         paths = [path for path in files if path not in batch.moves]
         if not paths:
@@ -414,7 +415,7 @@ class _Push:
             await recording
 
     def _resend_all_chunks(self, batch: CommitBatch, path: str, error: AeorError) -> bool:
-        """Have the next commit send a file's chunks whole; return False if one has.
+        """Make the next commit send all of a file's chunks. Return False if one already did.
 
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
         a load balancer, the next commit may reach a node that never had them.
@@ -562,7 +563,7 @@ def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
 
 
 def _is_refusal(error: AeorError) -> bool:
-    """Whether an error says for sure that a commit was not carried out."""
+    """Whether an error proves that a commit was not applied."""
     if isinstance(error, FullError):
         return True
     if isinstance(error, UnauthorizedError | UnavailableError | UnconfirmedError):

@@ -19,7 +19,7 @@ from aeorsync.runtime import bridge
 
 POLL_S: Final = 3.0
 MAX_PATHS: Final = 500
-"""Paths in one request. The paths of a larger hold take turns."""
+"""Maximum number of paths in one request. A larger hold is polled in batches."""
 
 
 async def poll_confirmations(pair: SyncPair, triggers: PassTriggers) -> None:

@@ -42,10 +42,10 @@ class ProgressMeter:
         reasons: Sized = (),
         written: Callable[[], Collection[str]] = tuple,
     ) -> None:
-        """Prepare.
+        """Prepare the meter.
 
-        Where the folder is watched, ``reasons`` are the paths that wait for a pass, and
-        ``written`` returns those that a program is writing to just now.
+        If the folder is watched, ``queued_paths`` are the paths that wait for a pass, and
+        ``paths_being_written`` returns those that a program is currently writing.
         """
         self._traffic = traffic
         self._report = report

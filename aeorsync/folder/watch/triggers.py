@@ -61,7 +61,7 @@ _RETRIED: Final = frozenset(
 )
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
-"""Reported by the client when it loses the server; a pass that waits to try again waits on."""
+"""Reported by the client when it loses the server. It does not end a pass's retry delay."""
 KINDS: Final = (
     CONNECTED,
     DISCONNECTED,
@@ -136,7 +136,7 @@ class PassTriggers:
 
     def pass_failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
-        # The server may have taken a commit whose answer was lost.
+        # The server may have applied a commit whose response was lost.
         self._has_failed = self._has_remote_changes = True
         self.urgency.is_set = False
         if scan_scope.paths is None:
@@ -150,7 +150,7 @@ class PassTriggers:
         """Schedule the remaining work of a pass.
 
         ``tries`` gives the number of consecutive passes during which each path changed. After a
-        pass that ``is_much``, reading the server's report of it is slow and is delayed.
+        pass that ``is_large``, reading the server's report of it is slow and is delayed.
         """
         self._pass_root_hash = remaining.root_hash
         self._is_full |= remaining.needs_full_pass
@@ -313,7 +313,7 @@ def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
 
 
 def _as_named(paths: Collection[str] | None) -> Collection[str] | None:
-    """Return the folders to list again where the kernel may report other names than were given."""
+    """Replace non-ASCII paths, which the kernel may spell differently, with an ancestor."""
     sure = {
         next((one for one in local.path_and_ancestors(path) if one.isascii()), "")
         for path in paths or ()

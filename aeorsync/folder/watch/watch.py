@@ -75,9 +75,9 @@ _MASK: Final = (
 )
 _SELF: Final = Mask.DELETE_SELF | Mask.MOVE_SELF | Mask.UNMOUNT
 _FIRST_MS: Final = 2
-"""Time to gather events after a rest: those of a program that saves one small file."""
+"""Time to gather events after an idle period, enough for saving one small file."""
 _GATHER_MS: Final = 10
-"""The same while events go on: waking up for every one would slow the other threads down."""
+"""The same while events keep arriving. Waking for each one would slow other threads."""
 _REST_MS: Final = 50
 
 
@@ -215,7 +215,7 @@ class InotifyFeed:
                 yield FileChange.WRITING, path
             return
         if not is_text:
-            # No ledger can be asked about it. A scan of the folder that holds it reports it.
+            # The ledger cannot store this name. A scan of the parent directory reports it.
             yield FileChange.CHANGED, local.parent(path)
             return
         if mask & Mask.IS_FOLDER:
@@ -401,7 +401,7 @@ class Watch:
                     since = self._since.setdefault(path, now)
                     self._writing[path] = min(now + _STILL_S, since + _MAX_WRITING_S)
                     if path not in self._firm:
-                        # It was made a moment ago, and is not complete.
+                        # The file was just created and is not complete yet.
                         self._paths.discard(path)
                 case FileChange.EVERYTHING:
                     self._record_change("", now)
