@@ -87,8 +87,8 @@ class FolderLock:
             if holder is not None:
                 self.release()
                 raise BusyError(
-                    f"{_describe_holder(holder)} this folder with the same path on the server already, "
-                    "possibly under another local name"
+                    f"{_describe_holder(holder)} this folder with the same path on the server "
+                    "already, possibly under another local name"
                 )
 
     def release(self) -> None:

@@ -373,7 +373,7 @@ class _Push:
         modes = await bridge.run(read_modes, self._context.root, paths)
         if modes is None:
             return batch, None
-        gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
+        gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it no longer exists"))
         modes |= read
         closed = [upload for upload in batch.uploads if upload.was_restricted]
         replaced = await bridge.run(self._find_replaced_paths, closed) if closed else set()
