@@ -93,7 +93,7 @@ class RemoteChangeReader:
         unconfirmed: Mapping[str, list[SentChange]],
         unrecorded_downloads: Mapping[str, SyncedState],
         *,
-        sends: bool,
+        may_upload: bool,
     ) -> None:
         """Prepare the reader.
 
@@ -103,7 +103,7 @@ class RemoteChangeReader:
         """
         self._unconfirmed = unconfirmed
         self._unrecorded_downloads = unrecorded_downloads
-        self._sends = sends
+        self._sends = may_upload
         self._context = context
         self._ledger = context.ledger
         self._journal = context.ledger.journal
@@ -119,7 +119,7 @@ class RemoteChangeReader:
         """Store the server's changes in the ledger, and return the findings."""
         changed = await self._read_changes(await bridge.run(self._first_cursor))
         if self._has_lost_deletions:
-            changed |= await self._read_changes(None, doubts=False)
+            changed |= await self._read_changes(None, may_doubt_server=False)
         if self._unconfirmed:
             # All changes were read, so commits that were not recognized in them never arrived.
             await bridge.run(self._journal.unconfirmed_commits.clear)
@@ -133,7 +133,7 @@ class RemoteChangeReader:
                 self._journal.cursor, self._journal.knows_permissions = None, True
         return self._journal.cursor
 
-    async def _read_changes(self, cursor: str | None, *, doubts: bool = True) -> set[str]:
+    async def _read_changes(self, cursor: str | None, *, may_doubt_server: bool = True) -> set[str]:
         changed: set[str] = set()
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
@@ -145,7 +145,7 @@ class RemoteChangeReader:
                 # A listing also restarts if the server was replaced in the middle of it.
                 listed, changed = set(), set()
                 self._report.is_listing, self._has_top = True, False
-                is_doubtful = doubts and not (is_new or self._is_verified)
+                is_doubtful = may_doubt_server and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await bridge.run(
                 self._store_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
@@ -327,16 +327,16 @@ class RemoteChangeReader:
         it has ever seen it. An unreported deletion forces a full listing.
         """
         gone = []
-        made = self._journal.unreported_changes.all()
-        for path, what in made.items():
-            if what is ChangeKind.EDITED:
+        unreported = self._journal.unreported_changes.all()
+        for path, kind in unreported.items():
+            if kind is ChangeKind.EDITED:
                 self._report.unreported_edits.add(path)
-            elif what is ChangeKind.DELETED:
+            elif kind is ChangeKind.DELETED:
                 self._has_lost_deletions = True
             elif self._ledger.pending_at(path) is None:
                 # Otherwise it was reported before, as when the server already had that version.
                 gone.append(path)
-        self._journal.unreported_changes.remove(made.keys() - self._report.unreported_edits)
+        self._journal.unreported_changes.remove(unreported.keys() - self._report.unreported_edits)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
@@ -367,10 +367,10 @@ async def server_recognizes_ledger(
 
     This identifies the cluster of a ledger that predates cluster names, even at another address.
     """
-    held = await bridge.run(_sample_versions, ledger)
-    if not held:
+    versions = await bridge.run(_sample_versions, ledger)
+    if not versions:
         return False
-    reply = await server.seen({scope.absolute(path): one for path, one in held.items()})
+    reply = await server.seen({scope.absolute(path): one for path, one in versions.items()})
     if reply.stands or reply.past:
         await bridge.run(_store_cluster_name, ledger, name)
         return True

@@ -137,7 +137,7 @@ class ChangeCollector:
             self._conflicted,
             unconfirmed,
             self._unrecorded_downloads,
-            sends=self._pair.may_upload,
+            may_upload=self._pair.may_upload,
         )
         reading = asyncio.create_task(reader.run())
         try:
