@@ -49,13 +49,13 @@ async def defer_forged_paths(
     remote_changes: Iterable[tuple[str, bytes]],
     response: VersionStatus,
     *,
-    sends: bool,
+    may_upload: bool,
 ) -> VersionStatus:
     """Return the version status with the forged paths added to those that must wait.
 
     ``may_upload`` says whether this pass may write to the node.
     """
-    for text in await server.collect_warnings(repair=sends):
+    for text in await server.collect_warnings(repair=may_upload):
         context.report(Noted("", text))
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
     if not (remote_states or context.ledger.journal.forged):
@@ -70,19 +70,19 @@ async def defer_forged_paths(
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
-    released = await bridge.run(_apply_releases, context, forged, remote_states, sends=sends)
-    first = await bridge.run(_record_forged, context.ledger, forged, remote_states, released)
+    released = await bridge.run(_apply_releases, context, forged, remote_states, may_upload=may_upload)
+    newly_forged = await bridge.run(_record_forged, context.ledger, forged, remote_states, released)
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
-    for path in sorted(forged.keys() - first - released):
+    for path in sorted(forged.keys() - newly_forged - released):
         if forged[path] == HEADER_UNAVAILABLE:
             context.report_problem(
                 path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it is tried again"
             )
         else:
             context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
-    context.remaining.retry_paths |= first | released
-    if first:
+    context.remaining.retry_paths |= newly_forged | released
+    if newly_forged:
         context.remaining.has_remote_changes = True
         await asyncio.sleep(RECHECK_DELAY_S)
     # Deleting or replacing a parent directory would also remove the files that must stay.
@@ -131,14 +131,14 @@ def _find_forged(
         synced = None if is_new else ledger.synced_state(path)
         held = [synced.version if synced else "", *copies.get(path, ())]
         local_history = merge_histories(Marked.parse(version).history for version in held)
-        there = merge_histories(mark.history for mark in marks)
+        remote_history = merge_histories(mark.history for mark in marks)
         gone = deleted.get(path, {})
-        if not covers(merge_histories((there, gone)), local_history):
-            forged[path] = _OLDER if there else _DROPPED
-        elif there and not covers(local_history, there) and not any(one.deleted for one in losers):
+        if not covers(merge_histories((remote_history, gone)), local_history):
+            forged[path] = _OLDER if remote_history else _DROPPED
+        elif remote_history and not covers(local_history, remote_history) and not any(one.deleted for one in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = merge_histories((gone, Marked.parse(tombstone.version).history))
-            if covers(gone, there):
+            if covers(gone, remote_history):
                 forged[path] = REPLAYED
     return forged
 
@@ -154,20 +154,20 @@ async def _recheck_with_server(
     absolute = context.scope.absolute
     paths = [
         path
-        for path, why in forged.items()
-        if why == HEADER_UNAVAILABLE or is_folder(remote_states[path])
+        for path, reason in forged.items()
+        if reason == HEADER_UNAVAILABLE or is_folder(remote_states[path])
     ]
-    there = await server.look_up(map(absolute, paths))
+    entries = await server.look_up(map(absolute, paths))
     for path in paths:
-        entry = there.get(absolute(path))
+        entry = entries.get(absolute(path))
         if entry is None:
             continue
         if not isinstance(entry, FileAdded | LinkAdded):
             synced = await bridge.run(context.ledger.synced_state, path)
-            beside = (Marked.parse(one.version).history for one in entry.losers)
+            loser_histories = (Marked.parse(one.version).history for one in entry.losers)
             held = Marked.parse(synced.version if synced else "").history
             if is_folder(remote_states[path]) and covers(
-                merge_histories((*beside, deleted.get(path, {}))), held
+                merge_histories((*loser_histories, deleted.get(path, {}))), held
             ):
                 del forged[path]
         elif forged[path] == HEADER_UNAVAILABLE:
@@ -181,13 +181,13 @@ def _record_forged(
     ledger: Ledger, forged: Iterable[str], remote_states: Iterable[str], released: set[str]
 ) -> set[str]:
     """Record which paths are forged, and return the newly recorded ones. Blocking."""
-    notes = ledger.journal.forged
+    records = ledger.journal.forged
     with ledger.transaction(durable=False):
         ledger.detect_external_writes()
-        before, now = notes.all().keys(), set(forged) - released
+        before, now = records.all().keys(), set(forged) - released
         ended = {path for path in before if ledger.pending_at(path) is None}
-        notes.remove(ended | (before & set(remote_states)) - now)
-        notes.update(dict.fromkeys(now - before, False))
+        records.remove(ended | (before & set(remote_states)) - now)
+        records.update(dict.fromkeys(now - before, False))
     return now - before
 
 
@@ -196,7 +196,7 @@ def _apply_releases(
     forged: Mapping[str, str],
     remote_states: Mapping[str, RemoteState | None],
     *,
-    sends: bool,
+    may_upload: bool,
 ) -> set[str]:
     """Make the local state replace the remote state at released paths. Blocking.
 
@@ -206,7 +206,7 @@ def _apply_releases(
     """
     ledger = context.ledger
     released = {path for path in forged if ledger.journal.forged.get(path)}
-    released -= {path for path, why in forged.items() if why == HEADER_UNAVAILABLE}
+    released -= {path for path, reason in forged.items() if reason == HEADER_UNAVAILABLE}
     with ledger.transaction():
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
@@ -216,7 +216,7 @@ def _apply_releases(
                 if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
                     context.remaining.retry_paths.add(at)
-            if not sends:
+            if not may_upload:
                 if synced is not None:
                     ledger.record_synced([(path, replace(synced, version=""))])
                 continue

@@ -90,7 +90,7 @@ async def verify_changes(
 
         sends = pair.may_upload and not options.dry_run
         status = await forgeries.defer_forged_paths(
-            context, pair.private, pending, status, sends=sends
+            context, pair.private, pending, status, may_upload=sends
         )
     return VerifiedChanges(LocalScan(local_changes, scan), pending, status)
 
