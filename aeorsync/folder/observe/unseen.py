@@ -92,33 +92,33 @@ async def query_version_status(
         UnavailableError: The server is too old to support this query.
     """
     rows = {**dict.fromkeys(unreported_edits, b""), **dict(remote_changes)}
-    held, resurrected = (
+    versions, resurrected = (
         await bridge.run(_versions_at_risk, context, rows, recreated) if rows else ({}, {})
     )
-    bare = (
+    tombstoned_directories = (
         await bridge.run(_deleted_folders, context.ledger, rows, resurrected)
         if rows
         else set[str]()
     )
-    held |= dict.fromkeys(bare, Held("", "", deleted=True))
-    if not held:
+    versions |= dict.fromkeys(tombstoned_directories, Held("", "", deleted=True))
+    if not versions:
         return VersionStatus()
     absolute, relative = context.scope.absolute, context.scope.relative
     try:
-        reply = await context.server.seen({absolute(path): one for path, one in held.items()})
+        reply = await context.server.seen({absolute(path): one for path, one in versions.items()})
     except NotFoundError as error:
         text = "the server cannot say which versions it has seen: it is too old"
         raise UnavailableError(f"{text}. Nothing was changed") from error
-    current = held.keys() & set(map(relative, reply.stands)) - resurrected.keys() - bare
-    hidden = held.keys() & set(map(relative, reply.hidden)) - bare
+    current = versions.keys() & set(map(relative, reply.stands)) - resurrected.keys() - tombstoned_directories
+    hidden = versions.keys() & set(map(relative, reply.hidden)) - tombstoned_directories
     if hidden:
         await bridge.run(_record_hidden, context.ledger, hidden)
-        held = {path: one for path, one in held.items() if path not in hidden}
+        versions = {path: one for path, one in versions.items() if path not in hidden}
         resurrected = {path: one for path, one in resurrected.items() if path not in hidden}
-    late = held.keys() & set(map(relative, reply.late))
+    late = versions.keys() & set(map(relative, reply.late))
     # Directories have no versions. A missing one was deleted, unless the node lags behind.
-    folders = {path for path, one in held.items() if not one.version}
-    not_seen = held.keys() - current - set(map(relative, reply.past)) - (folders - late)
+    folders = {path for path, one in versions.items() if not one.version}
+    not_seen = versions.keys() - current - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(
         context.ledger.journal.unreported_changes.remove, unreported_edits - not_seen
     )  # edits that the server has seen
@@ -135,7 +135,7 @@ async def query_version_status(
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
     emptied = _directories_of_deleted(rows, resurrected)
-    emptied |= {path for path in bare if not emptied.isdisjoint(local.path_and_ancestors(path))}
+    emptied |= {path for path in tombstoned_directories if not emptied.isdisjoint(local.path_and_ancestors(path))}
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (not_seen | emptied) - late
@@ -145,25 +145,25 @@ async def query_version_status(
         frozenset(late),
         resurrected,
         frozenset(hidden),
-        frozenset(held.keys() & set(map(relative, reply.confirmed))),
+        frozenset(versions.keys() & set(map(relative, reply.confirmed))),
     )
 
 
 def _is_superseded(row: bytes, version: str) -> bool:
     """Whether the server lists nothing but a superseded version and deletions."""
-    shown = remote.decode(row)
-    return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
+    listed = remote.decode(row)
+    return listed is not None and listed.version == version and all(x.deleted for x in listed.losers)
 
 
 def _directories_of_deleted(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
     """Return the remote directories that contain only paths deleted on both sides."""
     if not resurrected:
         return set()
-    shown = {path: remote.decode(row) for path, row in rows.items() if row}
-    folders = {path for path, state in shown.items() if remote.is_folder(state)}
+    listed = {path: remote.decode(row) for path, row in rows.items() if row}
+    folders = {path for path, state in listed.items() if remote.is_folder(state)}
     left = {
         ancestor
-        for path in shown.keys() - folders - set(resurrected)
+        for path in listed.keys() - folders - set(resurrected)
         for ancestor in local.path_and_ancestors(path)
     }
     gone = {ancestor for path in resurrected for ancestor in local.path_and_ancestors(path)}
@@ -180,9 +180,9 @@ def _deleted_folders(
     tombstones = ledger.journal.tombstones
     if not tombstones:
         return set()
-    shown = {path for path, row in rows.items() if row}
-    folders = {path for path in shown if remote.is_folder(remote.decode(rows[path]))}
-    folders -= local.ancestor_folders(shown.difference(folders, resurrected))
+    listed = {path for path, row in rows.items() if row}
+    folders = {path for path in listed if remote.is_folder(remote.decode(rows[path]))}
+    folders -= local.ancestor_folders(listed.difference(folders, resurrected))
     return {
         one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None
     }
@@ -192,7 +192,7 @@ def _versions_at_risk(
     context: PassContext, rows: Mapping[str, bytes], recreated: set[str]
 ) -> tuple[dict[str, Held], dict[str, SyncedState]]:
     """Return the versions that the changes would replace, and those they resurrect."""
-    held, resurrected = {}, {}
+    versions, resurrected = {}, {}
     tombstones = context.ledger.journal.tombstones
     has_tombstones = bool(tombstones)
     is_new = context.ledger.is_empty()
@@ -202,14 +202,14 @@ def _versions_at_risk(
             gone = tombstones.get(path) if has_tombstones and row else None
             if gone is not None:
                 resurrected[path] = gone
-                held[path] = Held(gone.version, gone.base, deleted=True)
+                versions[path] = Held(gone.version, gone.base, deleted=True)
         elif path not in recreated and _needs_query(synced, row):
-            held[path] = Held(synced.version, synced.base)
-    shown = {
-        path for path, one in held.items() if _has_version(remote.decode(rows[path]), one.version)
+            versions[path] = Held(synced.version, synced.base)
+    listed = {
+        path for path, one in versions.items() if _has_version(remote.decode(rows[path]), one.version)
     }
     return {
-        path: one for path, one in held.items() if path not in shown - resurrected.keys()
+        path: one for path, one in versions.items() if path not in listed - resurrected.keys()
     }, resurrected
 
 
@@ -220,8 +220,8 @@ def _needs_query(synced: SyncedState, row: bytes) -> bool:
     return bool(synced.version and synced.base)
 
 
-def _has_version(shown: RemoteState | None, version: str) -> bool:
-    return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
+def _has_version(listed: RemoteState | None, version: str) -> bool:
+    return listed is not None and version in {listed.version, *(x.version for x in listed.losers)}
 
 
 def reread_for_upload(
@@ -267,15 +267,15 @@ async def recheck_hidden(context: PassContext) -> None:
         }
     )
     hidden = set(reply.hidden)
-    seen = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
-    if seen:
-        await bridge.run(_restore_hidden, context, seen)
+    visible = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
+    if visible:
+        await bridge.run(_restore_hidden, context, visible)
 
 
-def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> None:
+def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) -> None:
     """Restore the synced state of paths that still exist, and force a full listing."""
-    there = []
-    for path, was in seen.items():
+    existing = []
+    for path, was in visible.items():
         fingerprint = context.root.fingerprint(path)
         # A partial pass may have recorded a newer state in the meantime.
         if (
@@ -283,10 +283,10 @@ def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> No
             and fingerprint.kind is was.kind
             and context.ledger.synced_state(path) is None
         ):
-            there.append((path, was))
+            existing.append((path, was))
     with context.ledger.transaction():
-        context.ledger.record_synced(there)
-        context.ledger.journal.hidden.remove(seen)
+        context.ledger.record_synced(existing)
+        context.ledger.journal.hidden.remove(visible)
         context.ledger.journal.cursor = None
 
 
