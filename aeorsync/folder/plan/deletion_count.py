@@ -33,11 +33,11 @@ class DeletionCount:
         now = self.planned[0]
         if not limit.allows(len(self.planned), now.total):
             return now.deleted_ms
-        births = sorted(one.born_ms for one in (*self.earlier, *self.planned))
-        deaths = sorted(one.deleted_ms for one in self.earlier)
+        added_times = sorted(one.born_ms for one in (*self.earlier, *self.planned))
+        deleted_times = sorted(one.deleted_ms for one in self.earlier)
         moments = {(one.deleted_ms, one.total) for one in self.earlier}
         for moment, total in sorted(moments, reverse=True):
-            gone = bisect_left(births, moment) - bisect_left(deaths, moment)
+            gone = bisect_left(added_times, moment) - bisect_left(deleted_times, moment)
             is_burst = 0 <= now.deleted_ms - moment < burst_ms
             if not (
                 limit.allows(gone, total) or (not is_burst and _DEFAULT_LIMIT.allows(gone, total))
