@@ -110,7 +110,7 @@ class DeletionGuard:
         context: PassContext,
         options: Options,
         plan: Plan,
-        response: VersionStatus,
+        version_status: VersionStatus,
         *,
         scanned: Container[str] | None,
         is_watching: bool,
@@ -121,7 +121,7 @@ class DeletionGuard:
         self._journal = context.ledger.journal
         self._options = options
         self._plan = plan
-        self._seen_response = response
+        self._seen_response = version_status
         self._scanned = scanned
         self._is_watching = is_watching
         self._now_ms = context.began_ns // 1_000_000
@@ -276,8 +276,8 @@ class DeletionGuard:
         planned = self._planned_deletions(paths, deleted, decision.total)
         count = DeletionCount(self._earlier_deletions(side, deleted), planned)
         self._apply_limit(decision, count, was_held=was_held)
-        followed = self._planned_deletions(elsewhere, deleted, decision.total)
-        if self._is_reviewed(decision, count, followed):
+        confirmed_remotely = self._planned_deletions(elsewhere, deleted, decision.total)
+        if self._is_reviewed(decision, count, confirmed_remotely):
             decision.forgotten = count.earlier
         return decision
 
@@ -412,8 +412,8 @@ class DeletionGuard:
 
     def _count_synced_files(self) -> int:
         """Return the number of synced files, including those that this pass first finds equal."""
-        settled = self._plan.state_updates.items()
-        equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
+        updates = self._plan.state_updates.items()
+        equal = (path for path, now in updates if now and now.kind is not Kind.DIRECTORY)
         return self._ledger.count_files() + sum(
             self._ledger.synced_state(path) is None for path in equal
         )
@@ -568,9 +568,9 @@ class DeletionGuard:
         hold = self._summaries.get(decision.side)
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # For deletions on the server, use the server's own timestamps.
-            asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
+            queried = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
             on_server = await self._context.server.deletions(
-                await self._load_synced_versions(asked)
+                await self._load_synced_versions(queried)
             )
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
             hold = Hold(
