@@ -83,13 +83,13 @@ async def merge_repositories(
                 writes=writes
             )
         except (StaleError, DiskError, BadNameError, DamagedChunkError) as error:
-            why = (
+            reason = (
                 ProblemReason.MISSING_CONTENT
                 if isinstance(error, DamagedChunkError)
                 else ProblemReason.DISK
             )
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
-            context.report_problem(prefix.rstrip("/"), why, text)
+            context.report_problem(prefix.rstrip("/"), reason, text)
             for some in (local_changes, rows):
                 for path in [path for path in some if path.startswith(prefix)]:
                     del some[path]
@@ -119,21 +119,21 @@ def _find_repositories(
     for path in rows.keys() & local_changes.keys():
         if local.name(path) == _PACKED and _changed_on_both_sides(local_changes[path], rows[path]):
             prefixes.add(path.removesuffix(_PACKED))
-    is_there = context.root.exists
+    exists = context.root.exists
     return sorted(
         prefix
         for prefix in prefixes
-        if is_there(f"{prefix}HEAD")
-        and (is_there(f"{prefix}objects") or is_there(f"{prefix}commondir"))
+        if exists(f"{prefix}HEAD")
+        and (exists(f"{prefix}objects") or exists(f"{prefix}commondir"))
     )
 
 
 def _changed_on_both_sides(change: LocalChange, row: bytes) -> bool:
-    shown, synced = remote.decode(row), change.synced
-    if shown is None or synced is None:
-        return shown is not None
+    remote_state, synced = remote.decode(row), change.synced
+    if remote_state is None or synced is None:
+        return remote_state is not None
     is_edited = change.content is None or change.content.hash != synced.content
-    return is_edited and shown.content != synced.content
+    return is_edited and remote_state.content != synced.content
 
 
 class _RepositoryMerge:
@@ -171,13 +171,13 @@ class _RepositoryMerge:
             await self._read_remote(logs),
             await bridge.run(self._read_local, ["HEAD", *logs]),
         )
-        past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
-        ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
+        former_tips = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
+        ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - former_tips
         behind = set(differ) - ahead
-        past |= await self._former_remote_tips({name: ours[name] for name in behind - past})
+        former_tips |= await self._former_remote_tips({name: ours[name] for name in behind - former_tips})
         rescued = {
             name: f"{name}-rescued-{ours[name][:7]}"
-            for name in behind - past
+            for name in behind - former_tips
             if not name.startswith("refs/remotes/")
         }
         # These lines would be lost with the local `packed-refs`, or overridden by remote files.
@@ -200,18 +200,18 @@ class _RepositoryMerge:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._remote_file("logs/HEAD") is None:
             return set()
-        notes = {name for name in self._new if is_git_bookkeeping(self._prefix + name)}
-        notes = {name for name in notes if self._remote_file(name) or name.endswith("_HEAD")}
+        bookkeeping = {name for name in self._new if is_git_bookkeeping(self._prefix + name)}
+        bookkeeping = {name for name in bookkeeping if self._remote_file(name) or name.endswith("_HEAD")}
         # Only HEAD refers to commits that are on no branch.
-        return notes | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
+        return bookkeeping | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
 
     def _record_as_edits(self, names: Iterable[str]) -> None:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
-            path, shown = self._prefix + name, self._remote_file(name)
-            if shown is not None and path in self._local_changes:
-                fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
-                synced = shown.to_synced_state(fingerprint, None)
+            path, remote_state = self._prefix + name, self._remote_file(name)
+            if remote_state is not None and path in self._local_changes:
+                fingerprint = Fingerprint(Kind.FILE, remote_state.size, executable=remote_state.executable)
+                synced = remote_state.to_synced_state(fingerprint, None)
                 self._context.ledger.record_synced([(path, synced)])
                 self._local_changes[path] = replace(self._local_changes[path], synced=synced)
 
@@ -253,10 +253,10 @@ class _RepositoryMerge:
 
     async def _read_remote(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of all listed remote files, or raise `DamagedChunkError`."""
-        shown = {name: state for name in names if (state := self._remote_file(name))}
-        if sum(state.size for state in shown.values()) > _MAX_READ_BYTES:
+        remote_state = {name: state for name in names if (state := self._remote_file(name))}
+        if sum(state.size for state in remote_state.values()) > _MAX_READ_BYTES:
             raise DamagedChunkError("its lists of branches are too large")
-        lists = {name: split_chunk_ids(state.chunks) for name, state in shown.items()}
+        lists = {name: split_chunk_ids(state.chunks) for name, state in remote_state.items()}
         wanted = {one for ids in lists.values() for one in ids}
         chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
@@ -275,8 +275,8 @@ class _RepositoryMerge:
     async def _former_remote_tips(self, tips: Mapping[str, str]) -> set[str]:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
         names = {self._context.scope.absolute(self._prefix + name): name for name in tips}
-        asked = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
-        return {names[at] for at in names.keys() & await self._context.server.older(asked)}
+        queried = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
+        return {names[at] for at in names.keys() & await self._context.server.older(queried)}
 
     def _write(self, tips: Mapping[str, str]) -> None:
         """Durably write a separate file for each branch. Blocking."""
