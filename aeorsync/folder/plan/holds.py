@@ -83,14 +83,14 @@ def release_forged(ledger: Ledger) -> int:
     return len(paths)
 
 
-def forget_held(ledger: Ledger, path: str, spared: Container[str] = ()) -> None:
+def forget_held(ledger: Ledger, path: str, unrestorable: Container[str] = ()) -> None:
     """Forget the held, released and recent deletions of both sides at or below a path.
 
-    Those of ``spared`` paths stay held: this disk may have their last copy.
+    Those of ``unrestorable`` paths stay held: this disk may have their last copy.
     """
     with ledger.transaction():
         held = ledger.journal.held
-        held.remove(one for one in held.all() if local.is_inside(one, path) and one not in spared)
+        held.remove(one for one in held.all() if local.is_inside(one, path) and one not in unrestorable)
         recent = [one.path for side in Side for one in ledger.recent.deletions(side)]
         ledger.recent.forget_deletions(one for one in recent if local.is_inside(one, path))
 
