@@ -145,9 +145,9 @@ class Planner:
         self._add_step(path, decision, _PathStates(synced, change, known))
         if decision.verb is Action.DOWNLOAD and known is not None:
             known = self._without_deleted(path, synced, change, known)
-        is_shown = path in self._conflicted or (known is not None and bool(known.losers))
+        is_conflicted = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
-        is_done = is_shown and decision.verb not in {Action.UPLOAD, Action.KEEP}
+        is_done = is_conflicted and decision.verb not in {Action.UPLOAD, Action.KEEP}
         if is_done and not (is_deleted or reported is UNCHANGED):
             self._plan.conflict_updates[path] = known
 
@@ -298,14 +298,14 @@ class _PathStates(NamedTuple):
     def download_step(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
-        held = (
+        local_content = (
             self.change.content
             if self.change
             else self.synced.file_content
             if self.synced
             else None
         )
-        return Download(path, reported, self.fingerprint, self.synced, held)
+        return Download(path, reported, self.fingerprint, self.synced, local_content)
 
     def upload_step(self, path: str, decision: Decision) -> Upload:
         change, base = self.change, self._base(decision.base)
@@ -315,7 +315,7 @@ class _PathStates(NamedTuple):
         was, both, reported = self.synced, decision.is_conflict, self.reported
         # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.required_fingerprint.mtime_ns < reported.mtime_ns
-        shown = reported if both and was is None and is_older else None
+        visible_version = reported if both and was is None and is_older else None
         upload = Upload(
             path,
             self.required_fingerprint,
@@ -325,7 +325,7 @@ class _PathStates(NamedTuple):
             was,
             both,
             unread,
-            visible_version=shown,
+            visible_version=visible_version,
         )
         return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
