@@ -134,11 +134,11 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
             [step for step in plan.downloads if step.fingerprint is None],
             [],
         )
-    above_spared = local.ancestor_folders(restore.unrestorable)
+    above_unrestorable = local.ancestor_folders(restore.unrestorable)
     plan.local_deletes = [
         step
         for step in plan.local_deletes
-        if _is_restored_path(restore, step.path) and step.path not in above_spared
+        if _is_restored_path(restore, step.path) and step.path not in above_unrestorable
     ]
 
 
