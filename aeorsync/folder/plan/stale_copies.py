@@ -85,14 +85,14 @@ class StaleCopyFinder:
         context: PassContext,
         options: Options,
         local_changes: dict[str, LocalChange],
-        waiting: PendingChanges,
+        pending: PendingChanges,
     ) -> None:
         """Prepare the search, which removes stale copies from ``local_changes``."""
         self._context = context
         self._journal = context.ledger.journal
         self._options = options
         self._local_changes = local_changes
-        self._rows = dict(waiting)
+        self._rows = dict(pending)
         self._deletes = options.direction is not Direction.PUSH and options.delete_local
 
     async def find(self, *, is_full: bool) -> PendingChanges:
@@ -274,11 +274,11 @@ class StaleCopyFinder:
 
     def _enclosing_git_dirs(self, paths: Iterable[str]) -> set[str]:
         """Return the git directories that some paths are in."""
-        is_there = self._context.root.exists
+        exists = self._context.root.exists
         return {
             directory
             for directory in ("", *local.ancestor_folders(paths))
-            if all(is_there(local.join(directory, name)) for name in ("HEAD", "objects"))
+            if all(exists(local.join(directory, name)) for name in ("HEAD", "objects"))
         }
 
     def _keep_repositories_whole(self, stale: dict[str, TrashedVersion]) -> set[str]:
@@ -343,9 +343,9 @@ class StaleCopyFinder:
 
     def _too_many(self, files: Collection[str]) -> dict[str, int] | None:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
-        shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
+        remote_states = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
         arriving = {
-            state.content for path, state in shown.items() if path not in self._local_changes
+            state.content for path, state in remote_states.items() if path not in self._local_changes
         }
         count = sum(
             _synced_state(self._local_changes[path]).content not in arriving for path in files
@@ -354,7 +354,7 @@ class StaleCopyFinder:
             path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)
         }
         synced = self._context.ledger.count_files()
-        has_shared = bool(synced or new & shown.keys()) or count < len(files)
+        has_shared = bool(synced or new & remote_states.keys()) or count < len(files)
         limit = self._options.max_delete
         # The limit of a folder that only uploads says nothing about deletions here.
         limit = Options().max_delete if limit.is_unlimited else limit
