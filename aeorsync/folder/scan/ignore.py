@@ -294,15 +294,15 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(own, *self.levels),
         )
 
-    def _report(self, folder: str, why: ProblemReason, what: str) -> None:
+    def _report(self, folder: str, why: ProblemReason, message: str) -> None:
         """Report a problem with a directory's ignore file as a problem of the directory."""
         shown = local.printable(local.join(folder, FILE_NAME))
-        self.on_problem(Problem(local.printable(folder), why, shown + what))
+        self.on_problem(Problem(local.printable(folder), why, shown + message))
 
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
-            what = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
-            self._report(folder, ProblemReason.UNREADABLE, what)
+            message = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
+            self._report(folder, ProblemReason.UNREADABLE, message)
 
         try:
             return patterns.parse(_ignore_file_lines(decode_text(data)), pass_over)
@@ -402,21 +402,21 @@ def _read(folder: Directory, name: str) -> bytes | None:
     try:
         with folder.open(name) as handle:
             if leases.is_open_for_writing(handle):
-                what = "a program is writing it; save and close it there"
-                raise _UnreadableRulesError(ProblemReason.CHANGING, what)
+                message = "a program is writing it; save and close it there"
+                raise _UnreadableRulesError(ProblemReason.CHANGING, message)
             data = os.pread(handle, MAX_FILE + 1, 0)
     except FileNotFoundError:
         return None
     except EntryChangedError as error:
-        what = "it is not a regular file; replace it with a file that contains the patterns"
-        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what) from error
+        message = "it is not a regular file; replace it with a file that contains the patterns"
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, message) from error
     except PermissionError as error:
-        what = "it may not be read; change its permissions"
-        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what) from error
+        message = "it may not be read; change its permissions"
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, message) from error
     except OSError as error:
-        what = f"it cannot be read ({error.strerror or error}); check the disk"
-        raise _UnreadableRulesError(ProblemReason.DISK, what) from error
+        message = f"it cannot be read ({error.strerror or error}); check the disk"
+        raise _UnreadableRulesError(ProblemReason.DISK, message) from error
     if len(data) > MAX_FILE:
-        what = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
-        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what)
+        message = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, message)
     return data
