@@ -155,12 +155,12 @@ class Scan:
         permissions = synced.permissions if synced else None
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
 
-    def report_skipped(self, path: str, why: ProblemReason, what: str) -> None:
+    def report_skipped(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that is left out."""
         shown = local.printable(path)
-        if why in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
+        if reason in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
             self.unread.add(path)
-        self._on_problem(Problem(shown, why, f"{shown or 'the folder'} {what}"))
+        self._on_problem(Problem(shown, reason, f"{shown or 'the folder'} {message}"))
 
     def report_os_error(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
@@ -190,11 +190,11 @@ class Scan:
 
     def _first_gone(self, folder: str, known: dict[str, str]) -> str:
         """Return the topmost missing folder on the way to a folder; empty when none is missing."""
-        way: list[str] = []
+        ancestors: list[str] = []
         while folder not in known:
-            way.append(folder)
+            ancestors.append(folder)
             folder = local.parent(folder)
-        for one in reversed(way):
+        for one in reversed(ancestors):
             is_there = known[folder] or self._root.fingerprint(one) == local.FOLDER_FINGERPRINT
             known[one] = known[folder] or ("" if is_there else one)
             folder = one
@@ -313,8 +313,8 @@ class Scan:
         """Whether a directory is encrypted and locked. If so, report it."""
         if not encryption.is_locked(frame.folder.handle):
             return False
-        what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
-        self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, what)
+        message = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
+        self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, message)
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
@@ -650,9 +650,9 @@ class DirectoryComparison:
         self.is_clean = False
         self._scan.report_os_error(local.join(self._folder.path, name), error)
 
-    def _skip(self, name: str, why: ProblemReason, what: str) -> None:
+    def _skip(self, name: str, reason: ProblemReason, message: str) -> None:
         self.is_clean = False
-        self._scan.report_skipped(local.join(self._folder.path, name), why, what)
+        self._scan.report_skipped(local.join(self._folder.path, name), reason, message)
 
 
 def _matches_row(row: Row, fields: StatFields) -> bool:
