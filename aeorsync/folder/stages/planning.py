@@ -186,9 +186,9 @@ class _PlanBuilder:
         }
         rows = dict(pending) if copies else {}
         for at, copy in copies.items():
-            shown = remote.decode(rows.get(copy.path, b""))
-            is_shown = shown is not None and copy.version == shown.version
-            if is_shown and not copy.is_provisional and self._context.root.fingerprint(at) is None:
+            remote_state = remote.decode(rows.get(copy.path, b""))
+            is_visible = remote_state is not None and copy.version == remote_state.version
+            if is_visible and not copy.is_provisional and self._context.root.fingerprint(at) is None:
                 planner.add_copy(LocalChange(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
@@ -226,16 +226,16 @@ def read_files_changed_remotely(
         for path, _ in pending
         if (found := local_changes.get(path)) and found.is_unread and found.fingerprint
     }
-    fresh = read_files(context.root, some, keep_data=False)
-    for path, data in fresh.contents.items():
+    results = read_files(context.root, some, keep_data=False)
+    for path, data in results.contents.items():
         local_changes[path] = replace(local_changes[path], content=data, is_unread=False)
-    for path, error in fresh.failed.items():
+    for path, error in results.failed.items():
         del local_changes[path]
         if isinstance(error, StaleError):
             context.remaining.retry_paths.add(path)
         else:
             context.report_problem(path, ProblemReason.UNREADABLE, error.message)
-    return frozenset(fresh.failed)
+    return frozenset(results.failed)
 
 
 def read_moved(root: SafeRoot, plan: Plan) -> None:
