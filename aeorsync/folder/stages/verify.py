@@ -88,9 +88,9 @@ async def verify_changes(
     if pair.private is not None:
         from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
-        sends = pair.may_upload and not options.dry_run
+        may_upload = pair.may_upload and not options.dry_run
         status = await forgeries.defer_forged_paths(
-            context, pair.private, pending, status, may_upload=sends
+            context, pair.private, pending, status, may_upload=may_upload
         )
     return VerifiedChanges(LocalScan(local_changes, scan), pending, status)
 
