@@ -74,10 +74,10 @@ async def send_file(context: PassContext, step: Upload, *, durable: bool = False
     With ``durable`` the chunks are durable on return, for callers that do not resend chunks that a
     commit reports as missing. Raises `StaleError` if the file has changed.
     """
-    sending = LargeUpload(context, step, durable=durable)
+    upload = LargeUpload(context, step, durable=durable)
 
     async def send() -> None:
-        while await sending.transfer_piece():
+        while await upload.transfer_piece():
             pass
 
     await task_group(*(send() for _ in range(MAX_CONCURRENT_PIECES)))
@@ -92,9 +92,9 @@ async def read_all_chunks(
         BadRequestError: A file has changed, or cannot be read; ``path`` says which.
     """
     for step in uploads:
-        waiting = deque(_chunk_ranges_of(step))
-        while waiting:
-            some = [waiting.popleft() for _ in range(min(len(waiting), _CHUNKS_PER_READ))]
+        remaining = deque(_chunk_ranges_of(step))
+        while remaining:
+            some = [remaining.popleft() for _ in range(min(len(remaining), _CHUNKS_PER_READ))]
             try:
                 chunks = await bridge.run(read_chunks, context.root, step, some)
             except AeorError as error:
