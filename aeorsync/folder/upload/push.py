@@ -135,23 +135,23 @@ class _Push:
 
     async def run(self) -> None:
         await bridge.run(self._read_ledger)
-        waiting = self._batches()
+        batches = self._batches()
         ahead: deque[asyncio.Task[_Ready]] = deque()
         try:
             while True:
-                self._read_ahead(ahead, waiting)
+                self._read_ahead(ahead, batches)
                 if not ahead:
                     return
                 batch, chunks = await ahead[0]
                 ahead.popleft()
                 self._begun.popleft()
-                self._read_ahead(ahead, waiting)
+                self._read_ahead(ahead, batches)
                 if self._refused < MAX_REFUSED:
                     await self._commit(batch, chunks)
                 else:
                     self._report_unsent(batch)
                 if self._context.urgent_changes.is_set:
-                    self._defer_rest(waiting)
+                    self._defer_rest(batches)
                     return
         except ReadOnlyError as error:
             # This applies to every path, but downloads still work.
@@ -169,12 +169,12 @@ class _Push:
 
     def _batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
-        batch, room = CommitBatch(), self._context.request_sizer.request_bytes
+        batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
         for change in _group_changes(self._plan, self._moves, self._large):
-            is_much = change.size > 0 and batch.size + change.size > room
-            if (is_much and batch.count) or batch.count >= MAX_CHANGES:
+            is_too_large = change.size > 0 and batch.size + change.size > max_bytes
+            if (is_too_large and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
-                batch, room = CommitBatch(), self._context.request_sizer.request_bytes
+                batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
             batch.add(change)
         if batch.count:
             yield batch
@@ -187,16 +187,16 @@ class _Push:
             report_rejected(self._context, path, error)
 
     def _read_ahead(
-        self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[CommitBatch]
+        self, ahead: deque[asyncio.Task[_Ready]], batches: Iterator[CommitBatch]
     ) -> None:
-        while len(ahead) < READ_AHEAD_BATCHES and (batch := next(waiting, None)) is not None:
+        while len(ahead) < READ_AHEAD_BATCHES and (batch := next(batches, None)) is not None:
             self._begun.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
 
-    def _defer_rest(self, waiting: Iterator[CommitBatch]) -> None:
+    def _defer_rest(self, batches: Iterator[CommitBatch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._context.remaining.deferred
-        for batch in (*self._begun, *waiting):
+        for batch in (*self._begun, *batches):
             for upload in batch.uploads:
                 left.append(upload.path)
                 if upload.path in batch.moves:
@@ -224,21 +224,21 @@ class _Push:
         unread = [
             upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
         ]
-        fresh = ReadResults()
+        results = ReadResults()
         # Threads that read small files only contend with each other, so let one read at a time.
-        turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
+        read_lock = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
-            async with turn:
-                fresh, keys = await bridge.run(self._read, unread)
-            self._modes |= fresh.modes
+            async with read_lock:
+                results, keys = await bridge.run(self._read, unread)
+            self._modes |= results.modes
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
-            batch = self._without(batch, fresh.failed).with_contents(fresh.contents)
+            batch = self._without(batch, results.failed).with_contents(results.contents)
         files = [upload for upload in batch.uploads if upload.content is not None]
         if not files:
             return batch, []
-        there = self._large.completed.keys() | batch.moves.keys()
-        new = [upload for upload in files if upload.path not in there]
+        on_server = self._large.completed.keys() | batch.moves.keys()
+        new = [upload for upload in files if upload.path not in on_server]
         if batch.size > MAX_UNCHECKED_BYTES:
             wanted = await find_missing_chunks(self._context, new)
         else:
@@ -248,9 +248,9 @@ class _Push:
                 if upload.content
                 for name in chunk_ids(upload.content.chunks)
             }
-        async with turn:
+        async with read_lock:
             chunks, failed = await bridge.run(
-                read_wanted_chunks, self._context.root, files, wanted, fresh
+                read_wanted_chunks, self._context.root, files, wanted, results
             )
         if batch.size > MAX_UNCHECKED_BYTES and any(upload.synced for upload in files):
             chunks = await RecipeSender(self._context).send(files, chunks)
@@ -258,10 +258,10 @@ class _Push:
 
     def _read(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
-        fresh = read_files(
+        results = read_files(
             self._context.root, {upload.path: upload.fingerprint for upload in unread}
         )
-        return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
+        return results, exclusions.exclude_key_files(self._context.ledger, results.data)
 
     def _without(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
         for path, error in failed.items():
@@ -460,10 +460,10 @@ class _Push:
                 context.report(Moved(source, upload.path, Side.REMOTE))
             if abs(upload.fingerprint.mtime_ns) == MAX_TIME:
                 context.report(Noted(upload.path, _FAR_DATE))
-        given = {upload.path for upload in batch.uploads}
+        uploaded_paths = {upload.path for upload in batch.uploads}
         for delete in batch.deletes:
-            stats.deleted_remote += delete.path not in given
-            if delete.path not in moved and delete.path not in given:
+            stats.deleted_remote += delete.path not in uploaded_paths
+            if delete.path not in moved and delete.path not in uploaded_paths:
                 context.report(Deleted(delete.path, Side.REMOTE))
         self._progress.add(batch.count, batch.size)
 
@@ -515,7 +515,7 @@ def _group_changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
 ) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
-    blocking, drops = _ordered_deletes(plan)
+    blocking, deletes = _ordered_deletes(plan)
     yield from (CommitBatch([delete]) for delete in blocking)
     gone = {delete.path for delete in blocking}
     for upload in plan.uploads:
@@ -533,24 +533,24 @@ def _group_changes(
         elif (there := large.collect_or_start(upload)) is not None:
             yield CommitBatch(uploads=[there])
     gone.update(was.path for was in moves.values())
-    yield from (CommitBatch([delete]) for delete in drops if delete.path not in gone)
+    yield from (CommitBatch([delete]) for delete in deletes if delete.path not in gone)
 
 
 def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
-    drops, turned = list(plan.remote_deletes), set[str]()
+    deletes, changed_kind = list(plan.remote_deletes), set[str]()
     for upload in plan.uploads:
         was = upload.synced
         if was and (was.kind is Kind.DIRECTORY) != (upload.fingerprint.kind is Kind.DIRECTORY):
-            drops.append(DeleteRemote(upload.path, was, was.base))
-            turned.add(upload.path)
-    drops.sort(key=lambda delete: delete.path.split("/"), reverse=True)
+            deletes.append(DeleteRemote(upload.path, was, was.base))
+            changed_kind.add(upload.path)
+    deletes.sort(key=lambda delete: delete.path.split("/"), reverse=True)
     blocking = [
         delete
-        for delete in drops
-        if turned and not turned.isdisjoint(path_and_ancestors(delete.path))
+        for delete in deletes
+        if changed_kind and not changed_kind.isdisjoint(path_and_ancestors(delete.path))
     ]
-    return blocking, drops
+    return blocking, deletes
 
 
 def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
