@@ -36,9 +36,9 @@ class RecipeSender:
         bases = {} if self._is_disabled else await bridge.run(_find_delta_bases, uploads, large)
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
-        asked = list(dict.fromkeys(base for some in bases.values() for base in some))
-        described = await self._context.server.parts(asked[:MAX_DESCRIBED])
-        recipes = await bridge.run(_write, chunks, bases, described)
+        requested = list(dict.fromkeys(base for some in bases.values() for base in some))
+        signatures = await self._context.server.parts(requested[:MAX_DESCRIBED])
+        recipes = await bridge.run(_write, chunks, bases, signatures)
         if not recipes:
             self._is_disabled = True
             return list(chunks)
@@ -89,13 +89,13 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     return found
 
 
-def _write(chunks: Iterable[Chunk], bases: Bases, described: Mapping[bytes, bytes]) -> list[Delta]:
+def _write(chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]) -> list[Delta]:
     """Return recipes for those chunks that then take at most half the bytes. Blocking."""
     recipes: list[Delta] = []
     for chunk in chunks:
-        known = tuple(base for base in bases.get(chunk.id, ()) if base in described)
+        known = tuple(base for base in bases.get(chunk.id, ()) if base in signatures)
         if known:
-            steps = encode_delta(uncompressed_bytes(chunk), [described[base] for base in known])
+            steps = encode_delta(uncompressed_bytes(chunk), [signatures[base] for base in known])
             if len(steps) <= len(chunk.stored) // 2:
                 recipes.append(Delta(chunk.id, chunk.size, known, steps))
     return recipes
