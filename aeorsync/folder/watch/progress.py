@@ -39,8 +39,8 @@ class ProgressMeter:
         self,
         traffic: TransferManager,
         report: Report,
-        reasons: Sized = (),
-        written: Callable[[], Collection[str]] = tuple,
+        queued_paths: Sized = (),
+        paths_being_written: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """Prepare the meter.
 
@@ -49,8 +49,8 @@ class ProgressMeter:
         """
         self._traffic = traffic
         self._report = report
-        self._reasons = reasons
-        self._written = written
+        self._reasons = queued_paths
+        self._written = paths_being_written
         self._reported, self._reported_at = Waiting(), 0.0
         self._began: float | None = None
         self._left: dict[Phase, int] = {}
@@ -102,9 +102,9 @@ class ProgressMeter:
         if self._began is not None and not now.paths:
             # The pass is processing these paths, so they are not done until it ends.
             return
-        is_news = _names(now) != _names(self._reported)
+        has_changed = _names(now) != _names(self._reported)
         # How many bytes are left changes all the time.
-        if is_news or (now != self._reported and loop.time() - self._reported_at >= _BYTES_S):
+        if has_changed or (now != self._reported and loop.time() - self._reported_at >= _BYTES_S):
             self._reported, self._reported_at = now, loop.time()
             self._report(now)
 
