@@ -307,14 +307,14 @@ class FolderSync:
         remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
-        triggers.pass_ended(remaining, self._open_pair.tries, _now(), is_much=is_much)
+        triggers.pass_ended(remaining, self._open_pair.tries, _now(), is_large=is_much)
         outcome = await self._finish_run(run, report)
         triggers.schedule_retries(scan_scope, outcome.problems, _now())
 
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         transfers = self._open_pair.transfers
-        while (scan_scope := triggers.next(_now(), has_arrived=transfers.has_finished)) is None:
+        while (scan_scope := triggers.next(_now(), has_finished_transfer=transfers.has_finished)) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(triggers.next_at()):

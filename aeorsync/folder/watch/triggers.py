@@ -145,7 +145,7 @@ class PassTriggers:
             self._add(scan_scope.paths)
 
     def pass_ended(
-        self, remaining: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
+        self, remaining: RemainingWork, tries: Mapping[str, int], now: float, *, is_large: bool
     ) -> None:
         """Schedule the remaining work of a pass.
 
@@ -162,7 +162,7 @@ class PassTriggers:
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
-        if remaining.has_remote_changes and is_much:
+        if remaining.has_remote_changes and is_large:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
     def schedule_retries(
@@ -183,10 +183,10 @@ class PassTriggers:
             self._refused_s = min(max(self._refused_s * 2, _REFUSED_S), maximum)
             self._refused_at = now + self._refused_s
 
-    def next(self, now: float, *, has_arrived: bool = False) -> ScanScope | None:
+    def next(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
         """Remove and return the scope of the next pass, or None if no pass is due.
 
-        Recent changes come first, then the paths that earlier passes deferred. ``has_arrived``
+        Recent changes come first, then the paths that earlier passes deferred. ``has_finished_transfer``
         means that a large transfer has finished.
         """
         due = [path for path, at in self._later.items() if at <= now]
@@ -202,7 +202,7 @@ class PassTriggers:
             or self._paths
             or has_remote_changes
             or self._deferred
-            or has_arrived
+            or has_finished_transfer
         ):
             if self._refused_at is None or now < self._refused_at:
                 return None

@@ -32,7 +32,7 @@ def test_a_notification_of_our_own_commit_triggers_no_pass() -> None:
     reasons.add_local(["x"])
     reasons.next(0)
     reasons.add_remote(["x"], "ours")  # before the response was recorded
-    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_large=False)
     assert reasons.next(0) is None
     reasons.add_remote(["x"], "ours")  # or after that
     assert reasons.next(0) is None
@@ -41,20 +41,20 @@ def test_a_notification_of_our_own_commit_triggers_no_pass() -> None:
 @pytest.mark.parametrize("is_late", [False, True])
 def test_commits_by_others_before_or_after_ours_trigger_a_pass(*, is_late: bool) -> None:
     reasons = PassTriggers()
-    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_large=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
         reasons.add_remote(["x"], root)
     assert reasons.next(0) == ScanScope("remote", frozenset())
     # An earlier root hash is a change again once the client has read a different one.
-    reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_large=False)
     reasons.add_remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_a_notification_without_a_root_hash_always_triggers_a_pass() -> None:
     reasons = PassTriggers()
-    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_large=False)
     reasons.add_remote(["x"])
     reasons.add_remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
@@ -65,7 +65,7 @@ def test_remote_changes_wait_for_local_edits_only_after_a_large_upload() -> None
     reasons.add_remote()
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME)
-    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     reasons.add_remote()
     assert reasons.next(0) is None
     reasons.add_local(["x"])
@@ -73,14 +73,14 @@ def test_remote_changes_wait_for_local_edits_only_after_a_large_upload() -> None
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == ScanScope("remote", frozenset())
-    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     reasons.add_local(None)
     assert reasons.next(0) == ScanScope("interval", None)
 
 
 def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
     reasons = PassTriggers()
-    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     now = 0.0
     while now < MAX_ECHO_S:
         reasons.add_local(["x"])
@@ -92,12 +92,12 @@ def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
 
 def test_deferred_paths_are_resumed_after_urgent_ones() -> None:
     reasons = PassTriggers()
-    reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_large=False)
     reasons.add_local(["urgent"])
     assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     assert reasons.next(0) is None
-    assert reasons.next(0, has_arrived=True) == ScanScope("local", frozenset(), remote=False)
+    assert reasons.next(0, has_finished_transfer=True) == ScanScope("local", frozenset(), remote=False)
 
 
 def test_changed_paths_are_still_scanned_by_name_after_a_full_pass() -> None:
@@ -120,7 +120,7 @@ def test_a_failed_pass_is_retried_with_the_same_paths_and_a_remote_query() -> No
 
 def test_a_file_that_stays_open_is_retried_at_the_maximum_interval() -> None:
     reasons = PassTriggers()
-    reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
+    reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_large=False)
     assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
     assert reasons.next(100) is None
     assert reasons.next(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
