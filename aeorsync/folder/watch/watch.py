@@ -296,7 +296,7 @@ class Watch:
         root: SafeRoot,
         rules: Callable[[], IgnorePredicate],
         on_problem: Callable[[Problem], None],
-        pace: WatchTiming,
+        timing: WatchTiming,
     ) -> None:
         """Prepare the watcher. ``on_problem`` is called in the loop if watching is limited.
 
@@ -306,7 +306,7 @@ class Watch:
         self._root = root
         self._rules = rules
         self._on_problem = on_problem
-        self._pace = pace
+        self._pace = timing
         self._rescan = self._pace.rescan
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
