@@ -70,7 +70,7 @@ class RemoteReport(msgspec.Struct):
         paths: Paths that have a new pending change.
         is_listing: Whether the server listed everything, as it does when the key's rules changed.
         recreated: Paths that were deleted on both sides and exist on the server again.
-        recognised: Paths where a commit without a response turned out to have succeeded. They may
+        recovered_paths: Paths where a commit without a response turned out to have succeeded. They may
             have been scanned before that was known.
         unreported_edits: Paths that were edited locally and that the server should report as
             changed, but does not.
@@ -79,7 +79,7 @@ class RemoteReport(msgspec.Struct):
     paths: set[str] = msgspec.field(default_factory=set)
     is_listing: bool = False
     recreated: set[str] = msgspec.field(default_factory=set)
-    recognised: set[str] = msgspec.field(default_factory=set)
+    recovered_paths: set[str] = msgspec.field(default_factory=set)
     unreported_edits: set[str] = msgspec.field(default_factory=set)
 
 
@@ -263,7 +263,7 @@ class RemoteChangeReader:
         """Check whether a remote state is the result of a commit that got no response."""
         sent = self._unconfirmed.get(path)
         if sent and interrupted.match_sent_change(self._context, path, sent, state):
-            self._report.recognised.add(path)
+            self._report.recovered_paths.add(path)
 
     def _record_root_state(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""

@@ -193,7 +193,7 @@ class _PlanBuilder:
 
     def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
-        recognised = frozenset(self._changes.remote.recognised)
+        recognised = frozenset(self._changes.remote.recovered_paths)
         self._context.remaining.retry_paths |= recognised
         for path in recognised:
             local_changes.pop(path, None)
