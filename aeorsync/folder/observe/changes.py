@@ -103,7 +103,7 @@ class RemoteChangeReader:
         """
         self._unconfirmed = unconfirmed
         self._unrecorded_downloads = unrecorded_downloads
-        self._sends = may_upload
+        self._may_upload = may_upload
         self._context = context
         self._ledger = context.ledger
         self._journal = context.ledger.journal
@@ -190,7 +190,7 @@ class RemoteChangeReader:
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
             await bridge.run(self._rename, cluster)
         self._cluster = cluster
-        self._is_verified = self._sends and known is not None
+        self._is_verified = self._may_upload and known is not None
         if self._is_verified and await bridge.run(lambda: bool(self._journal.server_in_doubt)):
             await bridge.run(setattr, self._journal, "server_in_doubt", None)
             # The pending changes may have come from another server.
