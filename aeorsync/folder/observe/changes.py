@@ -112,7 +112,7 @@ class RemoteChangeReader:
         self._has_lost_deletions = False
         self._cluster = ""
         self._is_verified = False
-        self._has_top = False
+        self._has_remote_root = False
         self._report = RemoteReport()
 
     async def run(self) -> RemoteReport:
@@ -144,7 +144,7 @@ class RemoteChangeReader:
             if page.full and (listed is None or page.begins):
                 # A listing also restarts if the server was replaced in the middle of it.
                 listed, changed = set(), set()
-                self._report.is_listing, self._has_top = True, False
+                self._report.is_listing, self._has_remote_root = True, False
                 is_doubtful = may_doubt_server and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await bridge.run(
@@ -268,7 +268,7 @@ class RemoteChangeReader:
     def _record_root_state(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
         top, changes = self._context.scope.prefix, page.changes
-        self._has_top |= not top or any(one.path == top for one in changes.directories_added)
+        self._has_remote_root |= not top or any(one.path == top for one in changes.directories_added)
         if any(one.path == top for one in changes.directories_deleted):
             self._journal.remote_root_gone = True
 
@@ -346,7 +346,7 @@ class RemoteChangeReader:
             self._match_unconfirmed(path, None)
         gone = [path for path, _ in self._ledger.synced_below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
-        if gone and not (listed or self._has_top):
+        if gone and not (listed or self._has_remote_root):
             self._journal.remote_root_gone = True
         self._journal.unreported_changes.clear()
         self._ledger.clear_pending(stale)
