@@ -117,7 +117,7 @@ class RemoteChangeReader:
 
     async def run(self) -> RemoteReport:
         """Store the server's changes in the ledger, and return the findings."""
-        changed = await self._read_changes(await bridge.run(self._first_cursor))
+        changed = await self._read_changes(await bridge.run(self._initial_cursor))
         if self._has_lost_deletions:
             changed |= await self._read_changes(None, may_doubt_server=False)
         if self._unconfirmed:
@@ -126,7 +126,7 @@ class RemoteChangeReader:
         self._report.paths = changed
         return self._report
 
-    def _first_cursor(self) -> str | None:
+    def _initial_cursor(self) -> str | None:
         """Return the cursor. An older client's is dropped once, to backfill permissions."""
         if not self._journal.knows_permissions:
             with self._ledger.transaction():
