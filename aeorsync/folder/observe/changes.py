@@ -188,7 +188,7 @@ class RemoteChangeReader:
             if known not in (await self._context.server.blob_config()).formerly:
                 forget = forget_command(self._context.root.path)
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
-            await bridge.run(self._rename, cluster)
+            await bridge.run(self._store_renamed_cluster, cluster)
         self._cluster = cluster
         self._is_verified = self._may_upload and known is not None
         if self._is_verified and await bridge.run(lambda: bool(self._journal.server_in_doubt)):
@@ -204,7 +204,7 @@ class RemoteChangeReader:
             self._journal.cluster = name
         return known
 
-    def _rename(self, name: str) -> None:
+    def _store_renamed_cluster(self, name: str) -> None:
         """Store the new name; forget the ETags, which were signed with the old key."""
         self._former_etags.remember()
         with self._ledger.transaction():
