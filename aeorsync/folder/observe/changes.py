@@ -244,7 +244,7 @@ class RemoteChangeReader:
                     synced = None
                 if self._is_unchanged(path, synced, state):
                     unchanged.append(path)
-                    self._learn_permissions(path, synced, state)
+                    self._backfill_permissions(path, synced, state)
                 else:
                     new_changes[path] = remote.encode(state)
             if has_pending:
@@ -272,7 +272,7 @@ class RemoteChangeReader:
         if any(one.path == top for one in changes.directories_deleted):
             self._journal.remote_root_gone = True
 
-    def _learn_permissions(
+    def _backfill_permissions(
         self, path: str, synced: SyncedState | None, state: RemoteState | None
     ) -> None:
         """Record the permissions of an entry that an older client has synced."""
