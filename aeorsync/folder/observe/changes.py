@@ -314,7 +314,7 @@ class RemoteChangeReader:
     def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
-            gone = self._record_unreported() if listed is None else self._record_missing(listed)
+            gone = self._record_unreported() if listed is None else self._record_unlisted_as_deleted(listed)
             # If we are killed before everything is listed, the next pass begins with the listing.
             has_to_list = listed is None and self._has_lost_deletions
             self._journal.cursor = None if has_to_list else cursor
@@ -340,7 +340,7 @@ class RemoteChangeReader:
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
-    def _record_missing(self, listed: set[str]) -> list[str]:
+    def _record_unlisted_as_deleted(self, listed: set[str]) -> list[str]:
         """Store the paths that a full listing omits as deleted, and return them."""
         for path in self._unconfirmed.keys() - listed:
             self._match_unconfirmed(path, None)
