@@ -206,7 +206,7 @@ class RemoteChangeReader:
 
     def _store_renamed_cluster(self, name: str) -> None:
         """Store the new name; forget the ETags, which were signed with the old key."""
-        self._former_etags.remember()
+        self._former_etags.load_before_clearing()
         with self._ledger.transaction():
             self._ledger.clear_etags()
             self._journal.tombstones.clear()

@@ -23,7 +23,7 @@ class FormerETags:
         self._ledger = ledger
         self._etags: dict[str, str] = {}
 
-    def remember(self) -> None:
+    def load_before_clearing(self) -> None:
         """Read the ETags of missing files from the ledger, before it voids them."""
         self._etags = {
             path: synced.base
