@@ -231,7 +231,7 @@ class RemoteChangeReader:
             self._journal.unreported_changes.remove(found)
             self._record_root_state(page)
             for path, state in found.items():
-                self._former_etags.renew(path, state)
+                self._former_etags.record_new_etag(path, state)
                 self._match_unconfirmed(path, state)
                 synced = None if is_new else self._ledger.synced_state(path)
                 if state is None and synced is None:

@@ -31,7 +31,7 @@ class FormerETags:
             if synced.base and not self._root.exists(path)
         }
 
-    def renew(self, path: str, state: RemoteState | None) -> None:
+    def record_new_etag(self, path: str, state: RemoteState | None) -> None:
         """Record the server's new ETag of a missing file, if it covers no other versions."""
         former = self._etags.pop(path, None)
         if former is None or state is None:
