@@ -104,7 +104,7 @@ def _exempt_paths(
         return is_deleted_again or context.root.fingerprint(path) is not None
 
     unseen = (
-        () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.unseen)
+        () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.never_seen)
     )
     return response.late.union(response.hidden, response.current, unseen)
 

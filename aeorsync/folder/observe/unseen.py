@@ -62,7 +62,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
 
     Attributes:
         current: Paths whose remote change is outdated: the server has our version, or nothing.
-        unseen: Paths whose synced version or deletion the server has never seen.
+        never_seen: Paths whose synced version or deletion the server has never seen.
         late: Paths whose version the server has yet to receive. Their remote changes must wait.
         resurrected: The last synced state of paths that it lists although both sides deleted them.
         hidden: Paths that this user may no longer see.
@@ -70,7 +70,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
     """
 
     current: frozenset[str] = frozenset()
-    unseen: frozenset[str] = frozenset()
+    never_seen: frozenset[str] = frozenset()
     late: frozenset[str] = frozenset()
     resurrected: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()

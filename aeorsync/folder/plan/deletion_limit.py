@@ -229,7 +229,7 @@ class DeletionGuard:
 
     def _clear_holds_for_restore(self, restore: RestorePass) -> None:
         """End the holds on the restored paths, because the user requested these changes."""
-        restoring.keep_unseen(self._context, self._plan, self._seen_response.unseen)
+        restoring.keep_unseen(self._context, self._plan, self._seen_response.never_seen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
@@ -513,7 +513,7 @@ class DeletionGuard:
 
     def _check_server(self) -> None:
         """Stop if a server that has never seen our versions would delete or replace one."""
-        options, unseen = self._options, self._seen_response.unseen
+        options, unseen = self._options, self._seen_response.never_seen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
             arriving = {download.remote.content for download in self._plan.downloads}

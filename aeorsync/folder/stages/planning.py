@@ -132,7 +132,7 @@ class _PlanBuilder:
             planner.add_copy(local_changes.pop(path), copy)
         self._add_gone_copies(planner, pending, copies)
         # Local edits that the server has never seen count as if it had deleted the paths.
-        lost = (report.unreported_edits & status.unseen).difference(path for path, _ in pending)
+        lost = (report.unreported_edits & status.never_seen).difference(path for path, _ in pending)
         skipped: set[str] = set()
         for path, row in (*pending, *((path, b"") for path in sorted(lost))):
             if path in postponed or path in copies:
@@ -147,7 +147,7 @@ class _PlanBuilder:
             if not is_included or is_own or placeholder_files.blocks_change(path, state):
                 skipped.add(path)
                 continue
-            is_unseen = path in status.unseen
+            is_unseen = path in status.never_seen
             if is_unseen and synced is not None:
                 change = change or reread_for_upload(context, path, synced, status)
             planner.add(path, synced, change, state, is_unseen=is_unseen)
