@@ -89,7 +89,7 @@ class _Decision:
         counted: Deletions that are applied without a confirmation.
         forgotten: Earlier deletions that no longer count, because a user has reviewed them.
         burst: Earlier deletions that led to the hold.
-        births: Creation times of renamed files, by new path.
+        first_added_times: Creation times of renamed files, by new path.
     """
 
     side: Side
@@ -99,7 +99,7 @@ class _Decision:
     counted: list[RecentDeletion] = field(default_factory=list)
     forgotten: list[RecentDeletion] = field(default_factory=list)
     burst: list[RecentDeletion] = field(default_factory=list)
-    births: dict[str, int] = field(default_factory=dict)
+    first_added_times: dict[str, int] = field(default_factory=dict)
 
 
 class DeletionGuard:
@@ -282,10 +282,10 @@ class DeletionGuard:
         return decision
 
     def _exempt_routine(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
-        """Return the moved and regenerable files. Set ``births`` and ``total`` of the decision."""
+        """Return the moved and regenerable files. Set ``first_added_times`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
-        decision.births = {
+        decision.first_added_times = {
             new: self._ledger.recent.first_added_ms(old) for old, new in moves.items()
         }
         regenerable = set[str]()
@@ -600,7 +600,7 @@ class DeletionGuard:
             for decision in () if stops or self._ledger.is_empty() else decisions:
                 added = self._planned_additions(decision.side)
                 recent.record_additions(decision.side, added, self._now_ms)
-                recent.record_first_added(decision.births)
+                recent.record_first_added(decision.first_added_times)
                 recent.forget_deletions(one.path for one in decision.forgotten)
                 recent.record_deletions(decision.side, decision.counted)
                 if packed := routine_deletions.packed_directories(added):
