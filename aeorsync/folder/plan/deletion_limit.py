@@ -121,7 +121,7 @@ class DeletionGuard:
         self._journal = context.ledger.journal
         self._options = options
         self._plan = plan
-        self._seen_response = version_status
+        self._version_status = version_status
         self._scanned = scanned
         self._is_watching = is_watching
         self._now_ms = context.began_ns // 1_000_000
@@ -229,7 +229,7 @@ class DeletionGuard:
 
     def _clear_holds_for_restore(self, restore: RestorePass) -> None:
         """End the holds on the restored paths, because the user requested these changes."""
-        restoring.keep_unseen(self._context, self._plan, self._seen_response.never_seen)
+        restoring.keep_unseen(self._context, self._plan, self._version_status.never_seen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
@@ -298,7 +298,7 @@ class DeletionGuard:
     def _confirmed_elsewhere(self, side: Side, paths: set[str]) -> set[str]:
         """Return the paths for which this machine accepts another machine's confirmation."""
         is_trusting = side is Side.LOCAL and not self._options.max_delete.is_strict
-        return paths & self._seen_response.confirmed if is_trusting else set()
+        return paths & self._version_status.confirmed if is_trusting else set()
 
     def _is_reviewed(
         self, decision: _Decision, count: DeletionCount, elsewhere: list[RecentDeletion]
@@ -513,7 +513,7 @@ class DeletionGuard:
 
     def _check_server(self) -> None:
         """Stop if a server that has never seen our versions would delete or replace one."""
-        options, unseen = self._options, self._seen_response.never_seen
+        options, unseen = self._options, self._version_status.never_seen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
             arriving = {download.remote.content for download in self._plan.downloads}
@@ -644,7 +644,7 @@ class DeletionGuard:
                 x._replace(is_confirmed=x.path in confirmed) for x in self._plan.remote_deletes
             ]
         elif not self._held[Side.LOCAL].get(""):  # that release was about the server, not files
-            versions = await self._load_synced_versions(confirmed - self._seen_response.confirmed)
+            versions = await self._load_synced_versions(confirmed - self._version_status.confirmed)
             try:
                 await self._context.server.deletions(versions, confirm=True)
             except AeorError as error:
