@@ -125,7 +125,7 @@ class DeletionGuard:
         self._scanned = scanned
         self._is_watching = is_watching
         self._now_ms = context.began_ns // 1_000_000
-        self._stored: dict[str, bool] = {}  # `Journal.held` as the pass found it
+        self._stored_holds: dict[str, bool] = {}  # `Journal.held` as the pass found it
         self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
         self._summaries: dict[Side, Hold] = {}
         self._has_held_paths = False
@@ -179,7 +179,7 @@ class DeletionGuard:
         message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
         question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
-        released = {path for one in decisions for path in one.confirmed if self._stored.get(path)}
+        released = {path for one in decisions for path in one.confirmed if self._stored_holds.get(path)}
         if self._options.dry_run or not released:
             self._stop(message, first.held, question)
             return
@@ -194,7 +194,7 @@ class DeletionGuard:
         """Remove the held deletions from a watching client's plan, and report them."""
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
-        if self._scanned is not None and self._stored.keys().isdisjoint(held):
+        if self._scanned is not None and self._stored_holds.keys().isdisjoint(held):
             self._context.remaining.needs_full_pass = (
                 True  # the other half of a rename may be on its way
             )
@@ -237,7 +237,7 @@ class DeletionGuard:
         """Return the decision for each side; None if the pass has to stop. Blocking."""
         self._ledger.detect_external_writes()  # the user may have released something just now
         self._held = holds.held_paths(self._ledger)
-        self._stored = self._held[Side.LOCAL] | self._held[Side.REMOTE]
+        self._stored_holds = self._held[Side.LOCAL] | self._held[Side.REMOTE]
         self._summaries = {hold.side: hold for hold in self._journal.holds or []}
         if self._scanned is None and not self._options.dry_run:
             self._ledger.recent.expire(self._now_ms)
@@ -609,7 +609,7 @@ class DeletionGuard:
 
     def _record_held(self, decisions: list[_Decision], *, stops: bool) -> None:
         """Update `Journal.held`, keeping any release that arrived during the pass."""
-        journal, stored = self._journal, self._stored
+        journal, stored = self._journal, self._stored_holds
         self._ledger.detect_external_writes()
         released_since = {x for x, now in journal.held.all().items() if now and not stored.get(x)}
         held_flags: dict[str, bool | None] = dict.fromkeys(stored)
