@@ -170,7 +170,7 @@ class DeletionGuard:
             MassDeletionError: A single run has applied a release, but holds other deletions.
         """
         if self._has_held_paths:
-            await bridge.run(self._finish)
+            await bridge.run(self._clear_used_releases)
         if self._error is not None:
             raise self._error
 
@@ -204,7 +204,7 @@ class DeletionGuard:
                 "", ProblemReason.HELD, f"{message} Everything else is still synced"
             )
 
-    def _finish(self) -> None:
+    def _clear_used_releases(self) -> None:
         held = self._journal.held.all()
         self._journal.held.remove(
             x for x in held.keys() & self._context.stats.synced_paths if held[x]
