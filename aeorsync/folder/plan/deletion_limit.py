@@ -142,7 +142,7 @@ class DeletionGuard:
             await bridge.run(self._clear_holds_for_restore, self._options.restore)
             return True
         by_git = await self._removed_by_git()
-        decisions = await bridge.run(self._decide_both, by_git)
+        decisions = await bridge.run(self._decide_both_sides, by_git)
         if decisions is None:
             return False
         summaries = [await self._summarize(one) for one in decisions if one.held]
@@ -233,7 +233,7 @@ class DeletionGuard:
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
-    def _decide_both(self, by_git: set[str]) -> list[_Decision] | None:
+    def _decide_both_sides(self, by_git: set[str]) -> list[_Decision] | None:
         """Return the decision for each side; None if the pass has to stop. Blocking."""
         self._ledger.detect_external_writes()  # the user may have released something just now
         self._held = holds.held_paths(self._ledger)
