@@ -255,9 +255,9 @@ class DeletionGuard:
         if not by_git.isdisjoint(held):  # the other held files are counted again
             held = {path: True for path, is_released in held.items() if is_released}
         self._held[Side.REMOTE] = held | dict.fromkeys(by_git, True)
-        return [self._decide(side) for side in Side]
+        return [self._decide_side(side) for side in Side]
 
-    def _decide(self, side: Side) -> _Decision:
+    def _decide_side(self, side: Side) -> _Decision:
         """Apply the table at the top of this module to one side."""
         deleted, held_flags = self._deleted(side), self._held[side]
         unchecked = self._unchecked_paths(held_flags.keys() - deleted.keys())
