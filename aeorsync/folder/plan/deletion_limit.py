@@ -264,7 +264,7 @@ class DeletionGuard:
         decision = _Decision(side, held={path for path in unchecked if not held_flags[path]})
         if not deleted:
             return decision
-        routine = self._exempt_routine(decision, deleted)
+        routine = self._exempt_routine_deletions(decision, deleted)
         paths = deleted.keys() - routine
         decision.confirmed = {path for path in paths if held_flags.get(path)}
         paths -= decision.confirmed
@@ -281,7 +281,7 @@ class DeletionGuard:
             decision.forgotten = count.earlier
         return decision
 
-    def _exempt_routine(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
+    def _exempt_routine_deletions(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
         """Return the moved and regenerable files. Set ``first_added_times`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
