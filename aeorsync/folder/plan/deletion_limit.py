@@ -150,7 +150,7 @@ class DeletionGuard:
         is_deferred = (
             not self._is_watching
             and self._context.remaining.needs_full_pass
-            and all(one.held.isdisjoint(self._deleted(one.side)) for one in decisions)
+            and all(one.held.isdisjoint(self._deleted_contents(one.side)) for one in decisions)
         )
         stops = bool(summaries) and not (self._is_watching or is_deferred)
         if not self._options.dry_run:
@@ -183,7 +183,7 @@ class DeletionGuard:
         if self._options.dry_run or not released:
             self._stop(message, first.held, question)
             return
-        others = {path for side in Side for path in self._deleted(side)} - released
+        others = {path for side in Side for path in self._deleted_contents(side)} - released
         _keep_files(self._plan, others)
         _restrict_to_deletions(self._plan, released)
         for decision in decisions:
@@ -246,7 +246,7 @@ class DeletionGuard:
         if self._journal.server_in_doubt:
             self._check_server()
         if self._held[Side.LOCAL].get(""):
-            self._held[Side.LOCAL].update(dict.fromkeys(self._deleted(Side.LOCAL), True))
+            self._held[Side.LOCAL].update(dict.fromkeys(self._deleted_contents(Side.LOCAL), True))
         if self._is_restored():
             # Whoever released these files did not know that they would be restored.
             self._held[Side.REMOTE] = dict.fromkeys(self._held[Side.REMOTE], False)
@@ -259,7 +259,7 @@ class DeletionGuard:
 
     def _decide_side(self, side: Side) -> _Decision:
         """Apply the table at the top of this module to one side."""
-        deleted, held_flags = self._deleted(side), self._held[side]
+        deleted, held_flags = self._deleted_contents(side), self._held[side]
         unchecked = self._unchecked_paths(held_flags.keys() - deleted.keys())
         decision = _Decision(side, held={path for path in unchecked if not held_flags[path]})
         if not deleted:
@@ -351,7 +351,7 @@ class DeletionGuard:
         else:
             decision.counted = count.planned
 
-    def _deleted(self, side: Side) -> dict[str, bytes]:
+    def _deleted_contents(self, side: Side) -> dict[str, bytes]:
         """Return the content of each file or symlink that the plan deletes on a side, by path."""
         if side is Side.REMOTE:
             deletes = (
@@ -468,7 +468,7 @@ class DeletionGuard:
             recent = self._ledger.recent.deletions(Side.REMOTE)
             latest = {one.path for one in recent if self._now_ms - one.deleted_ms < BURST_MS}
             return latest.union(
-                self._deleted(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
+                self._deleted_contents(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
             )
 
         deleted, found = await bridge.run(deleted_here), set[str]()
@@ -485,7 +485,7 @@ class DeletionGuard:
         """
         options, deleted, held_flags = (
             self._options,
-            self._deleted(Side.LOCAL),
+            self._deleted_contents(Side.LOCAL),
             self._held[Side.LOCAL],
         )
         files = deleted.keys() - self._planned_moves(Side.LOCAL, deleted).keys()
@@ -517,7 +517,7 @@ class DeletionGuard:
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
             arriving = {download.remote.content for download in self._plan.downloads}
-            deleted = self._deleted(Side.LOCAL).items()
+            deleted = self._deleted_contents(Side.LOCAL).items()
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving
             ]
