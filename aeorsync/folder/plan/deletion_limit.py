@@ -247,7 +247,7 @@ class DeletionGuard:
             self._check_server()
         if self._held[Side.LOCAL].get(""):
             self._held[Side.LOCAL].update(dict.fromkeys(self._deleted_contents(Side.LOCAL), True))
-        if self._is_restored():
+        if self._was_server_restored():
             # Whoever released these files did not know that they would be restored.
             self._held[Side.REMOTE] = dict.fromkeys(self._held[Side.REMOTE], False)
             self._summaries[Side.REMOTE] = replace(self._summaries[Side.REMOTE], is_restored=True)
@@ -434,7 +434,7 @@ class DeletionGuard:
             if not any(ancestor in self._scanned for ancestor in local.path_and_ancestors(x))
         }
 
-    def _is_restored(self) -> bool:
+    def _was_server_restored(self) -> bool:
         """Whether the server has just undone a change that belongs to the remote side's hold.
 
         A restore leaves the held files as they are, since the server never lost them. It shows in
