@@ -244,7 +244,7 @@ class DeletionGuard:
         if self._journal.remote_root_gone and self._stop_for_missing_path():
             return None
         if self._journal.server_in_doubt:
-            self._check_server()
+            self._stop_if_server_in_doubt()
         if self._held[Side.LOCAL].get(""):
             self._held[Side.LOCAL].update(dict.fromkeys(self._deleted_contents(Side.LOCAL), True))
         if self._was_server_restored():
@@ -511,7 +511,7 @@ class DeletionGuard:
             self._stop(f"{message}. Then sync again", files)
         return True
 
-    def _check_server(self) -> None:
+    def _stop_if_server_in_doubt(self) -> None:
         """Stop if a server that has never seen our versions would delete or replace one."""
         options, unseen = self._options, self._version_status.never_seen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
