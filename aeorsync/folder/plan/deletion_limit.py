@@ -504,7 +504,7 @@ class DeletionGuard:
             f" `{holds.release_command(root, Side.LOCAL)}`"
         )
         if not options.dry_run:
-            self._hold_everything(files - held_flags.keys())
+            self._hold_paths(files - held_flags.keys())
         if self._is_watching:
             self._context.report_problem("", ProblemReason.HELD, message)
         else:
@@ -532,7 +532,7 @@ class DeletionGuard:
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:
                 if not options.dry_run:
-                    self._hold_everything([""])
+                    self._hold_paths([""])
                 self._stop(
                     f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
                     " other versions, because the server has never seen what is here. It may be"
@@ -547,7 +547,7 @@ class DeletionGuard:
         if (is_trusted or not self._ledger.pending_deletions()) and not options.dry_run:
             self._journal.server_in_doubt = None
 
-    def _hold_everything(self, paths: Iterable[str]) -> None:
+    def _hold_paths(self, paths: Iterable[str]) -> None:
         """Hold paths until they are released. An earlier release does not apply to them."""
         with self._ledger.transaction():
             self._journal.held.update(dict.fromkeys(paths, False))
