@@ -181,7 +181,7 @@ class DeletionGuard:
         question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
         released = {path for one in decisions for path in one.confirmed if self._stored_holds.get(path)}
         if self._options.dry_run or not released:
-            self._stop(message, first.held, question)
+            self._raise_or_report(message, first.held, question)
             return
         others = {path for side in Side for path in self._deleted_contents(side)} - released
         _keep_files(self._plan, others)
@@ -508,7 +508,7 @@ class DeletionGuard:
         if self._is_watching:
             self._context.report_problem("", ProblemReason.HELD, message)
         else:
-            self._stop(f"{message}. Then sync again", files)
+            self._raise_or_report(f"{message}. Then sync again", files)
         return True
 
     def _stop_if_server_in_doubt(self) -> None:
@@ -533,7 +533,7 @@ class DeletionGuard:
             if not paths <= options.confirmed_paths:
                 if not options.dry_run:
                     self._hold_paths([""])
-                self._stop(
+                self._raise_or_report(
                     f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
                     " other versions, because the server has never seen what is here. It may be"
                     " another server or an older backup, or the key may see less than before."
@@ -553,7 +553,7 @@ class DeletionGuard:
             self._journal.held.update(dict.fromkeys(paths, False))
             self._journal.has_new_releases = None
 
-    def _stop(self, message: str, paths: Iterable[str], question: str = "") -> None:
+    def _raise_or_report(self, message: str, paths: Iterable[str], question: str = "") -> None:
         """Raise `MassDeletionError`; a dry run only reports it."""
         if self._is_watching or not self._options.dry_run:
             raise MassDeletionError(message, paths, question)
