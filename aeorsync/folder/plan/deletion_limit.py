@@ -145,7 +145,7 @@ class DeletionGuard:
         decisions = await bridge.run(self._decide_both_sides, by_git)
         if decisions is None:
             return False
-        summaries = [await self._summarize(one) for one in decisions if one.held]
+        summaries = [await self._summarize_hold(one) for one in decisions if one.held]
         # If the plan was deferred, as for a new ignore file, the next pass decides.
         is_deferred = (
             not self._is_watching
@@ -561,7 +561,7 @@ class DeletionGuard:
 
     # Recording and reporting
 
-    async def _summarize(self, decision: _Decision) -> Hold:
+    async def _summarize_hold(self, decision: _Decision) -> Hold:
         """Return the summary of a side's hold. An existing hold keeps its start time."""
         paths = [*decision.held, *(one.path for one in decision.burst)]
         limit = str(self._options.max_delete)
