@@ -154,7 +154,7 @@ class DeletionGuard:
         )
         stops = bool(summaries) and not (self._is_watching or is_deferred)
         if not self._options.dry_run:
-            await bridge.run(self._record, decisions, summaries, stops=stops)
+            await bridge.run(self._record_decisions, decisions, summaries, stops=stops)
         if stops:
             self._stop_single_run(decisions, summaries)
         elif summaries and not is_deferred:
@@ -587,7 +587,7 @@ class DeletionGuard:
     async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
         return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
-    def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
+    def _record_decisions(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
         journal, recent = self._journal, self._ledger.recent
         with self._ledger.transaction(durable=bool(summaries) or any(self._held.values())):
