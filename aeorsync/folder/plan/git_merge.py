@@ -150,7 +150,7 @@ class _RepositoryMerge:
         self._prefix = prefix
         self._local_changes = local_changes
         self._rows = rows
-        self._new = {
+        self._locally_changed = {
             path.removeprefix(prefix)
             for path, change in local_changes.items()
             if path.startswith(prefix)
@@ -183,7 +183,7 @@ class _RepositoryMerge:
         # These lines would be lost with the local `packed-refs`, or overridden by remote files.
         stay = ahead | (ours.keys() - theirs.keys() if _PACKED in files else set())
         if writes:
-            tips = {name: ours[name] for name in stay - self._new}
+            tips = {name: ours[name] for name in stay - self._locally_changed}
             await bridge.run(self._write, tips | {new: ours[old] for old, new in rescued.items()})
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
@@ -194,13 +194,13 @@ class _RepositoryMerge:
         else:
             older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await bridge.run(self._record_as_edits, ahead)
-        return {self._prefix + name for name in older & self._new}
+        return {self._prefix + name for name in older & self._locally_changed}
 
     def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._remote_file("logs/HEAD") is None:
             return set()
-        bookkeeping = {name for name in self._new if is_git_bookkeeping(self._prefix + name)}
+        bookkeeping = {name for name in self._locally_changed if is_git_bookkeeping(self._prefix + name)}
         bookkeeping = {name for name in bookkeeping if self._remote_file(name) or name.endswith("_HEAD")}
         # Only HEAD refers to commits that are on no branch.
         return bookkeeping | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
@@ -228,11 +228,11 @@ class _RepositoryMerge:
 
     def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
-        names = [name for name in self._new if name == _PACKED or name.startswith("refs/")]
+        names = [name for name in self._locally_changed if name == _PACKED or name.startswith("refs/")]
         return {
             name: tip
             for name, tip in _read_ref_tips(self._read_local(names)).items()
-            if name in self._new or not self._context.root.exists(self._prefix + name)
+            if name in self._locally_changed or not self._context.root.exists(self._prefix + name)
         }
 
     def _read_local(self, names: Iterable[str]) -> dict[str, str]:
