@@ -79,7 +79,7 @@ async def merge_repositories(
     )
     for prefix in prefixes:
         try:
-            older = await _RepositoryMerge(context, prefix, local_changes, rows).decide(
+            older = await _RepositoryMerge(context, prefix, local_changes, rows).merge_branches(
                 writes=writes
             )
         except (StaleError, DiskError, BadNameError, DamagedChunkError) as error:
@@ -159,7 +159,7 @@ class _RepositoryMerge:
             if change.fingerprint is not None and change.fingerprint.kind is Kind.FILE
         }
 
-    async def decide(self, *, writes: bool) -> set[str]:
+    async def merge_branches(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
         ours = await bridge.run(self._local_branches)
         files = await self._read_remote([_PACKED, *ours])
