@@ -184,7 +184,7 @@ class _RepositoryMerge:
         stay = ahead | (ours.keys() - theirs.keys() if _PACKED in files else set())
         if writes:
             tips = {name: ours[name] for name in stay - self._locally_changed}
-            await bridge.run(self._write, tips | {new: ours[old] for old, new in rescued.items()})
+            await bridge.run(self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()})
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
                 self._context.report(Noted(self._prefix + name, text))
@@ -278,7 +278,7 @@ class _RepositoryMerge:
         queried = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
         return {names[at] for at in names.keys() & await self._context.server.older(queried)}
 
-    def _write(self, tips: Mapping[str, str]) -> None:
+    def _write_ref_files(self, tips: Mapping[str, str]) -> None:
         """Durably write a separate file for each branch. Blocking."""
         root = self._context.root
         for name, tip in tips.items():
