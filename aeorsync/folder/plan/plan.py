@@ -95,7 +95,7 @@ class Planner:
         self._not_to_upload = not_to_upload
         self._policy = policy
         self._conflicted = conflicted
-        self._deleted: set[tuple[str, str]] = set()
+        self._deleted_copy_versions: set[tuple[str, str]] = set()
         self._git_bookkeeping: dict[str, _PathStates] = {}
         self._kept: set[str] = set()
         self._plan = Plan()
@@ -155,7 +155,7 @@ class Planner:
         """Whether the server shows a version whose conflict copy was deleted here."""
         if reported is None or not reported.version:
             return False
-        return (path, reported.version) in self._deleted
+        return (path, reported.version) in self._deleted_copy_versions
 
     def _without_deleted(
         self,
@@ -214,7 +214,7 @@ class Planner:
         self._plan.copy_edits.append(ConflictCopyEdit(copy.path, change, copy))
         may_delete = self._policy.direction is not Direction.PULL and self._policy.delete_remote
         if change.fingerprint is None and may_delete:
-            self._deleted.add((copy.path, copy.version))
+            self._deleted_copy_versions.add((copy.path, copy.version))
 
     def finish(self) -> Plan:
         """Return the plan, keeping the directories whose contents still need them."""
