@@ -133,7 +133,7 @@ class Planner:
             decision = decide_mode(synced, change, known, self._policy.direction) or decision
         if decision.verb is Action.DELETE_REMOTE and not _was_deleted(synced, change, known):
             decision = reconcile_unseen(remote_state if known else None, self._policy)
-        is_deleted = decision.verb is Action.DOWNLOAD and self._is_deleted(path, known)
+        is_deleted = decision.verb is Action.DOWNLOAD and self._was_copy_deleted(path, known)
         if is_deleted:
             # The copy of this version was deleted locally, and the other version remotely.
             known, decision = None, reconcile(before, local_state, None, self._policy)
@@ -151,7 +151,7 @@ class Planner:
         if is_done and not (is_deleted or reported is UNCHANGED):
             self._plan.conflict_updates[path] = known
 
-    def _is_deleted(self, path: str, reported: RemoteState | None) -> bool:
+    def _was_copy_deleted(self, path: str, reported: RemoteState | None) -> bool:
         """Whether the server shows a version whose conflict copy was deleted here."""
         if reported is None or not reported.version:
             return False
