@@ -144,7 +144,7 @@ class Planner:
             return
         self._add_step(path, decision, _PathStates(synced, change, known))
         if decision.verb is Action.DOWNLOAD and known is not None:
-            known = self._without_deleted(path, synced, change, known)
+            known = self._discard_deleted_version(path, synced, change, known)
         is_conflicted = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
         is_done = is_conflicted and decision.verb not in {Action.UPLOAD, Action.KEEP}
@@ -157,7 +157,7 @@ class Planner:
             return False
         return (path, reported.version) in self._deleted_copy_versions
 
-    def _without_deleted(
+    def _discard_deleted_version(
         self,
         path: str,
         synced: SyncedState | None,
