@@ -120,7 +120,7 @@ class Planner:
             and reported.losers
             and program_files.is_git_bookkeeping(path)
         ):
-            reported = self._without_losers(path, reported)
+            reported = self._discard_losing_versions(path, reported)
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state
         known = None if isinstance(reported, _Unchanged) else reported
@@ -177,7 +177,7 @@ class Planner:
         kept = tuple(loser for loser in reported.losers if loser not in deleted)
         return replace(reported, losers=kept)
 
-    def _without_losers(self, path: str, reported: RemoteState) -> RemoteState:
+    def _discard_losing_versions(self, path: str, reported: RemoteState) -> RemoteState:
         """Discard all losing versions, and return the remote state without them.
 
         This applies to git's bookkeeping files, which never get conflict copies.
