@@ -79,7 +79,7 @@ _PROBLEM_MESSAGES: Final = {
 
 
 class Planner:
-    """Makes a plan: `add_copy` for each changed copy, `add` for each path, then `finish`.
+    """Makes a plan: `add_changed_copy` for each changed copy, `add` for each path, then `finish`.
 
     Attributes:
         skipped: Those of the paths that are ``not_to_upload`` that would have been uploaded.
@@ -209,7 +209,7 @@ class Planner:
             verb = Action.UPLOAD if ours else Action.DOWNLOAD
             self._add_step(path, Decision(verb, Base.REMOTE), states)
 
-    def add_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
+    def add_changed_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
         self._plan.copy_edits.append(ConflictCopyEdit(copy.path, change, copy))
         may_delete = self._policy.direction is not Direction.PULL and self._policy.delete_remote

@@ -129,7 +129,7 @@ class _PlanBuilder:
         )
         copies = {path: one.copy for path, one in local_changes.items() if one.copy is not None}
         for path, copy in copies.items():
-            planner.add_copy(local_changes.pop(path), copy)
+            planner.add_changed_copy(local_changes.pop(path), copy)
         self._add_gone_copies(planner, pending, copies)
         # Local edits that the server has never seen count as if it had deleted the paths.
         lost = (report.unreported_edits & status.never_seen).difference(path for path, _ in pending)
@@ -189,7 +189,7 @@ class _PlanBuilder:
             remote_state = remote.decode(rows.get(copy.path, b""))
             is_visible = remote_state is not None and copy.version == remote_state.version
             if is_visible and not copy.is_provisional and self._context.root.fingerprint(at) is None:
-                planner.add_copy(LocalChange(at, None, copy=copy), copy)
+                planner.add_changed_copy(LocalChange(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""

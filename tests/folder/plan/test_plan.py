@@ -16,7 +16,7 @@ AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() -> None:
     planner = Planner(SyncPolicy())
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
-    planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
+    planner.add_changed_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show this version when another user has deleted the main one.
     planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
     assert planner.finish().downloads == []
