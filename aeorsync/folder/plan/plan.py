@@ -308,7 +308,7 @@ class _PathStates(NamedTuple):
         return Download(path, reported, self.fingerprint, self.synced, local_content)
 
     def upload_step(self, path: str, decision: Decision) -> Upload:
-        change, base = self.change, self._base(decision.base)
+        change, base = self.change, self._base_etag(decision.base)
         content = None if change is None else change.content
         target = "" if change is None else change.target
         unread = change is not None and change.is_unread
@@ -334,9 +334,9 @@ class _PathStates(NamedTuple):
         assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
         is_seen = decision.base is Base.SYNCED and bool(synced.base)
-        return DeleteRemote(path, synced, synced.base if is_seen else self._base(decision.base))
+        return DeleteRemote(path, synced, synced.base if is_seen else self._base_etag(decision.base))
 
-    def _base(self, base: Base) -> str:
+    def _base_etag(self, base: Base) -> str:
         match base:
             case Base.SYNCED:
                 return self._synced_base()
