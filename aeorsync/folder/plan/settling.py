@@ -41,7 +41,7 @@ class GrowingDirectories:
     """Remembers which new directories of one folder are waiting. For one thread at a time."""
 
     def __init__(self) -> None:
-        self._since: dict[str, float] = {}
+        self._waiting_since: dict[str, float] = {}
 
     def postpone(
         self,
@@ -67,18 +67,18 @@ class GrowingDirectories:
         postponed, now = set[str](), clock.monotonic()
         for top, entries in directories.items():
             wait = 0.0
-            if now - self._since.get(top, now) < MAX_S:
-                is_strict = is_watching or top in self._since
+            if now - self._waiting_since.get(top, now) < MAX_S:
+                is_strict = is_watching or top in self._waiting_since
                 wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
-                if top in self._since and not is_whole(top):
+                if top in self._waiting_since and not is_whole(top):
                     wait = QUIET_S  # it may be growing elsewhere
             if wait > 0 and not moves.any_moved_into(entries):
-                self._since.setdefault(top, now)
+                self._waiting_since.setdefault(top, now)
                 context.remaining.growing_directories[top] = wait
                 postponed.update(entries)
-        for top in self._since.keys() - context.remaining.growing_directories.keys():
+        for top in self._waiting_since.keys() - context.remaining.growing_directories.keys():
             if is_whole(top):
-                del self._since[top]
+                del self._waiting_since[top]
         return postponed
 
 
