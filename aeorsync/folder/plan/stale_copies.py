@@ -93,7 +93,7 @@ class StaleCopyFinder:
         self._options = options
         self._local_changes = local_changes
         self._rows = dict(pending)
-        self._deletes = options.direction is not Direction.PUSH and options.delete_local
+        self._may_delete_local = options.direction is not Direction.PUSH and options.delete_local
 
     async def find(self, *, is_full: bool) -> PendingChanges:
         """Return the pending changes, with the deletions of stale copies.
@@ -129,7 +129,7 @@ class StaleCopyFinder:
         if not is_full:
             self._postpone_git_bookkeeping()
             return False, {}, []
-        earlier = journal.stale_copies.all() if self._deletes else {}
+        earlier = journal.stale_copies.all() if self._may_delete_local else {}
         since_ms = journal.fresh_start
         # A restore uploads what is here first, and then decides about it.
         if since_ms is None or self._options.restore is not None:
@@ -320,7 +320,7 @@ class StaleCopyFinder:
             if options.direction is Direction.PUSH:
                 context.report(Noted("", _REFILLING.format_map(counts)))
                 stale = {}
-            elif self._deletes and not self._is_allowed(files):
+            elif self._may_delete_local and not self._is_allowed(files):
                 release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
                 message = _TOO_MANY.format(**counts, release=release)
                 if not options.dry_run:
@@ -329,7 +329,7 @@ class StaleCopyFinder:
                 context.report_problem("", ProblemReason.HELD, message)
         synced = [(path, _synced_state(self._local_changes.pop(path))) for path in sorted(stale)]
         if options.dry_run:
-            for path in sorted(stale) if self._deletes else ():
+            for path in sorted(stale) if self._may_delete_local else ():
                 context.report(Planned(path, PlannedAction.DELETE_LOCAL))
                 context.stats.deleted_local += 1
             return
