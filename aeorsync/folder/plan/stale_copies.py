@@ -103,7 +103,7 @@ class StaleCopyFinder:
         """
         if not (self._local_changes or self._rows or is_full):
             return []
-        is_fresh, earlier, new = await bridge.run(self._prepare, is_full=is_full)
+        is_fresh, earlier, new = await bridge.run(self._select_candidates, is_full=is_full)
         if earlier:
             await self._confirm_again(earlier)
         # An edit of a deleted file is uploaded, but the file may have been purged.
@@ -123,7 +123,7 @@ class StaleCopyFinder:
             self._report_purged(await bridge.run(self._outside_private_folders, purged))
         return sorted(self._rows.items())
 
-    def _prepare(self, *, is_full: bool) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
+    def _select_candidates(self, *, is_full: bool) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
         """Return whether this is a fresh start, what to confirm again, and what to look up."""
         journal = self._journal
         if not is_full:
