@@ -190,7 +190,7 @@ class StaleCopyFinder:
             else {}
         )
 
-    async def _restorable(self, kept: Mapping[str, TrashedVersion]) -> dict[str, TrashedVersion]:
+    async def _filter_restorable(self, kept: Mapping[str, TrashedVersion]) -> dict[str, TrashedVersion]:
         if not kept:
             return {}
         versions = dict(kept.values())
@@ -204,7 +204,7 @@ class StaleCopyFinder:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
-        stale = await self._restorable(await bridge.run(self._compare, deleted))
+        stale = await self._filter_restorable(await bridge.run(self._compare, deleted))
         spared = await bridge.run(self._keep_repositories_whole, stale)
         directories = {
             path
@@ -225,7 +225,7 @@ class StaleCopyFinder:
             for path, kept in earlier.items()
             if kept != _NO_VERSION and self._rows.get(path) == b""
         }
-        lost = waiting.keys() - await self._restorable(waiting)
+        lost = waiting.keys() - await self._filter_restorable(waiting)
         if not lost:
             return
         # A repository stays whole, and a file keeps the directories above it.
