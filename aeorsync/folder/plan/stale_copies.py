@@ -105,7 +105,7 @@ class StaleCopyFinder:
             return []
         is_fresh, earlier, new = await bridge.run(self._select_candidates, is_full=is_full)
         if earlier:
-            await self._confirm_again(earlier)
+            await self._recheck_restorable(earlier)
         # An edit of a deleted file is uploaded, but the file may have been purged.
         edited = [
             path
@@ -218,7 +218,7 @@ class StaleCopyFinder:
         )
         return stale | dict.fromkeys(directories - local.ancestor_folders(staying), _NO_VERSION)
 
-    async def _confirm_again(self, earlier: Mapping[str, TrashedVersion]) -> None:
+    async def _recheck_restorable(self, earlier: Mapping[str, TrashedVersion]) -> None:
         """Upload the stale copies whose versions the server can no longer restore."""
         waiting = {
             path: kept
