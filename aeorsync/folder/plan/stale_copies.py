@@ -236,10 +236,10 @@ class StaleCopyFinder:
             self._rows.pop(path, None)
             self._local_changes.pop(path, None)
         if not self._options.dry_run:
-            await bridge.run(self._forget, lost)
+            await bridge.run(self._forget_stale_copies, lost)
             self._context.remaining.needs_full_pass = True
 
-    def _forget(self, paths: Collection[str]) -> None:
+    def _forget_stale_copies(self, paths: Collection[str]) -> None:
         with self._context.ledger.transaction():
             self._context.ledger.forget(paths)
             self._context.ledger.clear_pending(paths)
