@@ -204,7 +204,7 @@ class StaleCopyFinder:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
-        stale = await self._filter_restorable(await bridge.run(self._compare, deleted))
+        stale = await self._filter_restorable(await bridge.run(self._match_trashed_versions, deleted))
         spared = await bridge.run(self._keep_repositories_whole, stale)
         directories = {
             path
@@ -247,7 +247,7 @@ class StaleCopyFinder:
 
     # Comparing; all of it is blocking
 
-    def _compare(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
+    def _match_trashed_versions(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
         """Return the files and symlinks that equal a kept version."""
         self._read(path for path, one in deleted.items() if one.versions)
         equal = {}
