@@ -249,7 +249,7 @@ class StaleCopyFinder:
 
     def _match_trashed_versions(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
         """Return the files and symlinks that equal a kept version."""
-        self._read(path for path, one in deleted.items() if one.versions)
+        self._read_contents(path for path, one in deleted.items() if one.versions)
         equal = {}
         for path, item in deleted.items():
             change = self._local_changes[path]
@@ -263,7 +263,7 @@ class StaleCopyFinder:
                 equal[path] = item.kept_at, version.version
         return equal
 
-    def _read(self, paths: Iterable[str]) -> None:
+    def _read_contents(self, paths: Iterable[str]) -> None:
         """Add their contents to the files among some paths, unless they are changing."""
         some = (self._local_changes[path] for path in paths)
         files = {
@@ -300,7 +300,7 @@ class StaleCopyFinder:
                 objects = local.join(directory, "objects")
                 spared.update(path for path in paths if local.is_inside(path, objects))
             elif all(map(program_files.is_git_bookkeeping, others)):
-                self._read(others)
+                self._read_contents(others)
                 stale.update(
                     {one: _NO_VERSION for one in others if self._local_changes[one].content}
                 )
