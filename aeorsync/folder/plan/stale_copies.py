@@ -117,7 +117,7 @@ class StaleCopyFinder:
         )
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
-            await bridge.run(self._apply, stale)
+            await bridge.run(self._record_stale_copies, stale)
         purged = sorted(path for path, one in deleted.items() if one.is_purged)
         if purged and self._options.direction is not Direction.PULL:
             self._report_purged(await bridge.run(self._outside_private_folders, purged))
@@ -312,7 +312,7 @@ class StaleCopyFinder:
 
     # Deciding; all of it is blocking
 
-    def _apply(self, stale: Mapping[str, TrashedVersion]) -> None:
+    def _record_stale_copies(self, stale: Mapping[str, TrashedVersion]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
         context, options = self._context, self._options
         files = {path for path in stale if _is_leaf(self._local_changes[path])}
