@@ -316,7 +316,7 @@ class StaleCopyFinder:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
         context, options = self._context, self._options
         files = {path for path in stale if _is_leaf(self._local_changes[path])}
-        if counts := files and self._too_many(files):
+        if counts := files and self._counts_if_over_limit(files):
             if options.direction is Direction.PUSH:
                 context.report(Noted("", _REFILLING.format_map(counts)))
                 stale = {}
@@ -341,7 +341,7 @@ class StaleCopyFinder:
             self._journal.fresh_start = None
         self._rows |= deletions
 
-    def _too_many(self, files: Collection[str]) -> dict[str, int] | None:
+    def _counts_if_over_limit(self, files: Collection[str]) -> dict[str, int] | None:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
         remote_states = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
         arriving = {
