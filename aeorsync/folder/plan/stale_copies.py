@@ -320,7 +320,7 @@ class StaleCopyFinder:
             if options.direction is Direction.PUSH:
                 context.report(Noted("", _REFILLING.format_map(counts)))
                 stale = {}
-            elif self._may_delete_local and not self._is_allowed(files):
+            elif self._may_delete_local and not self._is_confirmed_by_user(files):
                 release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
                 message = _TOO_MANY.format(**counts, release=release)
                 if not options.dry_run:
@@ -362,7 +362,7 @@ class StaleCopyFinder:
             return None
         return {"count": count, "known": synced + len(new)}
 
-    def _is_allowed(self, files: set[str]) -> bool:
+    def _is_confirmed_by_user(self, files: set[str]) -> bool:
         """Whether the user has confirmed, by the limit, a prompt or ``sync release``."""
         options = self._options
         is_released = bool(self._journal.held.get(""))
