@@ -118,7 +118,7 @@ class WithheldFinder:
         accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
         if not (accepted or recorded or self._current):
             return {}
-        added = (self._no_longer_ignored(accepted, is_full=is_full) | self._moved(recorded)) - {
+        added = (self._no_longer_ignored(accepted, is_full=is_full) | self._find_moved_withheld(recorded)) - {
             *recorded
         }
         recorded |= self._parent_ids(added)
@@ -182,7 +182,7 @@ class WithheldFinder:
                 texts[folder] = self._current.get(folder, ())
         return texts
 
-    def _moved(self, recorded: Mapping[str, int]) -> set[str]:
+    def _find_moved_withheld(self, recorded: Mapping[str, int]) -> set[str]:
         """Return the new paths of withheld entries whose directory was renamed."""
         known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
         names = {name for name, _ in known}
