@@ -135,7 +135,7 @@ class WithheldFinder:
             with self._context.ledger.transaction():
                 self._journal.withheld.update({path: recorded[path] for path in added})
                 if is_full and "" not in self._unread:
-                    self._accept(accepted)
+                    self._accept_current_rules(accepted)
                     self._journal.withheld.remove(self._ended(recorded, {*withheld.values()}))
         return withheld
 
@@ -195,7 +195,7 @@ class WithheldFinder:
         ids = directory_ids.read_ids(self._context.root, {*parents.values()}) if parents else {}
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 
-    def _accept(self, accepted: Texts) -> None:
+    def _accept_current_rules(self, accepted: Texts) -> None:
         gone = [one for one in accepted.keys() - self._current.keys() if not self._is_unread(one)]
         self._journal.accepted_rules.remove(gone)
         self._journal.accepted_rules.update(self._current)
