@@ -136,7 +136,7 @@ class WithheldFinder:
                 self._journal.withheld.update({path: recorded[path] for path in added})
                 if is_full and "" not in self._unread:
                     self._accept_current_rules(accepted)
-                    self._journal.withheld.remove(self._ended(recorded, {*withheld.values()}))
+                    self._journal.withheld.remove(self._find_obsolete_records(recorded, {*withheld.values()}))
         return withheld
 
     def _no_longer_ignored(self, accepted: Texts, *, is_full: bool) -> set[str]:
@@ -200,7 +200,7 @@ class WithheldFinder:
         self._journal.accepted_rules.remove(gone)
         self._journal.accepted_rules.update(self._current)
 
-    def _ended(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
+    def _find_obsolete_records(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
         context, rules = self._context, _StoredRules(self._current)
         above_unread = local.ancestor_folders(self._unread)
