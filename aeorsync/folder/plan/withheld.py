@@ -102,7 +102,7 @@ class WithheldFinder:
         )
         self._current = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
         self._local_changes = local_changes
-        self._new = {
+        self._new_paths = {
             path: is_folder(change.fingerprint)
             for path, change in local_changes.items()
             if change.fingerprint is not None and change.synced is None and change.copy is None
@@ -113,7 +113,7 @@ class WithheldFinder:
 
         A full pass also accepts the rules that are on the disk now.
         """
-        if not (self._new or is_full):
+        if not (self._new_paths or is_full):
             return {}
         accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
         if not (accepted or recorded or self._current):
@@ -124,7 +124,7 @@ class WithheldFinder:
         recorded |= self._parent_ids(added)
         withheld = {
             path: covering[-1]
-            for path in (self._new if recorded else ())
+            for path in (self._new_paths if recorded else ())
             if (
                 covering := [
                     ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded
@@ -145,7 +145,7 @@ class WithheldFinder:
         trusts_own_changes = is_full and self._options.restore is None
         texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
         rules = _StoredRules(texts)
-        outermost = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
+        outermost = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new_paths.items()}
         loosened = {
             folder
             for folder in (texts.keys() | self._current.keys() if is_full and self._unread else ())
@@ -186,7 +186,7 @@ class WithheldFinder:
         """Return the new paths of withheld entries whose directory was renamed."""
         known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
         names = {name for name, _ in known}
-        alike = (path for path in self._new if path not in recorded and local.name(path) in names)
+        alike = (path for path in self._new_paths if path not in recorded and local.name(path) in names)
         ids = self._parent_ids(alike) if known else {}
         return {path for path, id_ in ids.items() if (local.name(path), id_) in known}
 
