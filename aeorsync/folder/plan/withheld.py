@@ -100,7 +100,7 @@ class WithheldFinder:
         self._unread = scan.unread.union(
             folder for folder, texts in scan.ignore_texts.items() if not texts
         )
-        self._current = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
+        self._current_texts = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
         self._local_changes = local_changes
         self._new_paths = {
             path: is_folder(change.fingerprint)
@@ -116,7 +116,7 @@ class WithheldFinder:
         if not (self._new_paths or is_full):
             return {}
         accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
-        if not (accepted or recorded or self._current):
+        if not (accepted or recorded or self._current_texts):
             return {}
         added = (self._no_longer_ignored(accepted, is_full=is_full) | self._find_moved_withheld(recorded)) - {
             *recorded
@@ -148,9 +148,9 @@ class WithheldFinder:
         outermost = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new_paths.items()}
         loosened = {
             folder
-            for folder in (texts.keys() | self._current.keys() if is_full and self._unread else ())
-            if _may_ignore_less(texts.get(folder, ()), self._current.get(folder, ()))
-            and (folder in self._current or not self._is_unread(folder))
+            for folder in (texts.keys() | self._current_texts.keys() if is_full and self._unread else ())
+            if _may_ignore_less(texts.get(folder, ()), self._current_texts.get(folder, ()))
+            and (folder in self._current_texts or not self._is_unread(folder))
         }
         for path in self._unread - {""}:
             if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
@@ -163,8 +163,8 @@ class WithheldFinder:
         """Return the accepted rules with those changes that the user has made here."""
         changed = [
             folder
-            for folder in accepted.keys() | self._current.keys()
-            if accepted.get(folder) != self._current.get(folder)
+            for folder in accepted.keys() | self._current_texts.keys()
+            if accepted.get(folder) != self._current_texts.get(folder)
         ]
         if not changed:
             return accepted
@@ -178,8 +178,8 @@ class WithheldFinder:
             was = directory_ids.stored_directory_id(self._context.ledger.synced_state(folder))
             now = ids.get(folder, directory_ids.UNKNOWN)
             is_other_directory = was != now and directory_ids.is_comparable(was, now)
-            if is_other_directory or (is_own and folder in self._current):
-                texts[folder] = self._current.get(folder, ())
+            if is_other_directory or (is_own and folder in self._current_texts):
+                texts[folder] = self._current_texts.get(folder, ())
         return texts
 
     def _find_moved_withheld(self, recorded: Mapping[str, int]) -> set[str]:
@@ -196,13 +196,13 @@ class WithheldFinder:
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 
     def _accept_current_rules(self, accepted: Texts) -> None:
-        gone = [one for one in accepted.keys() - self._current.keys() if not self._is_unread(one)]
+        gone = [one for one in accepted.keys() - self._current_texts.keys() if not self._is_unread(one)]
         self._journal.accepted_rules.remove(gone)
-        self._journal.accepted_rules.update(self._current)
+        self._journal.accepted_rules.update(self._current_texts)
 
     def _find_obsolete_records(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
-        context, rules = self._context, _StoredRules(self._current)
+        context, rules = self._context, _StoredRules(self._current_texts)
         above_unread = local.ancestor_folders(self._unread)
         ended = []
         for path in recorded:
