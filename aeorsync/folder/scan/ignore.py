@@ -68,7 +68,7 @@ class ExclusionTree(msgspec.Struct, frozen=True):
     inside: Mapping[str, "ExclusionTree | None"] = {}
 
     @classmethod
-    def of(cls, paths: Iterable[str]) -> "ExclusionTree":
+    def from_paths(cls, paths: Iterable[str]) -> "ExclusionTree":
         """Build the tree from paths relative to the directory."""
         names: dict[str, list[str] | None] = {}
         for path in paths:
@@ -78,7 +78,7 @@ class ExclusionTree(msgspec.Struct, frozen=True):
                 names[name] = None
             elif below is not None:
                 below.append(rest)
-        return cls({name: None if rest is None else cls.of(rest) for name, rest in names.items()})
+        return cls({name: None if rest is None else cls.from_paths(rest) for name, rest in names.items()})
 
 
 _NOTHING: Final = ExclusionTree()
@@ -183,7 +183,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def without(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
-        return msgspec.structs.replace(self, exclusions=ExclusionTree.of(paths))
+        return msgspec.structs.replace(self, exclusions=ExclusionTree.from_paths(paths))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
