@@ -62,10 +62,10 @@ class ExclusionTree(msgspec.Struct, frozen=True):
     """The paths below a directory that are excluded regardless of the patterns.
 
     Attributes:
-        inside: The exclusions below each entry, by name. None if the entry itself is excluded.
+        children: The exclusions below each entry, by name. None if the entry itself is excluded.
     """
 
-    inside: Mapping[str, "ExclusionTree | None"] = {}
+    children: Mapping[str, "ExclusionTree | None"] = {}
 
     @classmethod
     def from_paths(cls, paths: Iterable[str]) -> "ExclusionTree":
@@ -179,7 +179,7 @@ class Ignore(msgspec.Struct, frozen=True):
     @property
     def has_any(self) -> bool:
         """Whether anything besides the default and temporary names may be ignored."""
-        return bool(self.salt or self.exclusions.inside)
+        return bool(self.salt or self.exclusions.children)
 
     def without(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
@@ -197,7 +197,7 @@ class Ignore(msgspec.Struct, frozen=True):
             included=self.included and self.included.enter(name),
             levels=tuple(level.enter(name) for level in self.levels),
             is_included=self._is_wanted(name, is_folder=True),
-            exclusions=self.exclusions.inside.get(name) or _NOTHING,
+            exclusions=self.exclusions.children.get(name) or _NOTHING,
         )
         return inner if folder is None else inner.with_file(folder)
 
@@ -207,7 +207,7 @@ class Ignore(msgspec.Struct, frozen=True):
         A directory that does not match ``--include`` is not ignored, since something in it may
         match. See `is_traversed_only`.
         """
-        if temp_names.is_temp(name) or self.exclusions.inside.get(name, _NOTHING) is None:
+        if temp_names.is_temp(name) or self.exclusions.children.get(name, _NOTHING) is None:
             return True
         if not self.salt:
             return self._is_default(name, is_folder=is_folder)
