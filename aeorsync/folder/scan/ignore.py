@@ -99,7 +99,7 @@ class _PatternLevel(NamedTuple):
         """Return True if an entry is ignored, False if re-included, None if nothing matches."""
         return self.patterns.verdict(self.inner, name, is_folder=is_folder)
 
-    def enter(self, name: str) -> "_PatternLevel":
+    def for_subdirectory(self, name: str) -> "_PatternLevel":
         """Return the same patterns for a folder in this one."""
         return _PatternLevel(self.patterns, f"{self.inner}{name}/")
 
@@ -193,9 +193,9 @@ class Ignore(msgspec.Struct, frozen=True):
         inner = msgspec.structs.replace(
             self,
             is_in_git=is_in_git,
-            excluded=tuple(level.enter(name) for level in self.excluded),
-            included=self.included and self.included.enter(name),
-            levels=tuple(level.enter(name) for level in self.levels),
+            excluded=tuple(level.for_subdirectory(name) for level in self.excluded),
+            included=self.included and self.included.for_subdirectory(name),
+            levels=tuple(level.for_subdirectory(name) for level in self.levels),
             is_included=self._is_wanted(name, is_folder=True),
             exclusions=self.exclusions.children.get(name) or _NOTHING,
         )
