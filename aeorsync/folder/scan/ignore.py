@@ -122,7 +122,7 @@ class Ignore(msgspec.Struct, frozen=True):
         included: Patterns of ``--include``.
         levels: Patterns of ignore files, deepest first.
         is_included: Whether the directory itself matches ``--include``, and so all its contents.
-        only: Normally None. If the directory's ignore file is unreadable, this is the only name in
+        only_synced_name: Normally None. If the directory's ignore file is unreadable, this is the only name in
             the directory that is synced, or empty for none.
         on_problem: Called with each problem of an ignore file.
         files: Digests of all ignore files found, by directory. Shared by all rules that derive
@@ -142,7 +142,7 @@ class Ignore(msgspec.Struct, frozen=True):
     included: _PatternLevel | None
     levels: tuple[_PatternLevel, ...]
     is_included: bool
-    only: str | None
+    only_synced_name: str | None
     on_problem: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
@@ -166,7 +166,7 @@ class Ignore(msgspec.Struct, frozen=True):
             included=_make_pattern_level(include),
             levels=(),
             is_included=not include,
-            only=None,
+            only_synced_name=None,
             on_problem=on_problem,
             files={},
         )
@@ -174,7 +174,7 @@ class Ignore(msgspec.Struct, frozen=True):
     @property
     def is_closed(self) -> bool:
         """Whether nothing in the directory may be synced or dropped from the ledger now."""
-        return self.only is not None
+        return self.only_synced_name is not None
 
     @property
     def has_any(self) -> bool:
@@ -211,7 +211,7 @@ class Ignore(msgspec.Struct, frozen=True):
             return True
         if not self.salt:
             return self._is_default(name, is_folder=is_folder)
-        if self.only is not None and (is_folder or name != self.only):
+        if self.only_synced_name is not None and (is_folder or name != self.only_synced_name):
             return True
         try:
             return self._matches_ignore(name, is_folder=is_folder) or not (
@@ -276,7 +276,7 @@ class Ignore(msgspec.Struct, frozen=True):
         where = content_hash(folder.path.encode())
         salt = content_hash(self.salt + where + digest + repr(only).encode())
         return msgspec.structs.replace(
-            self, salt=salt, excluded=excluded, levels=levels, only=only
+            self, salt=salt, excluded=excluded, levels=levels, only_synced_name=only
         )
 
     def with_texts(self, texts: Sequence[str]) -> "Ignore":
