@@ -177,7 +177,7 @@ class Ignore(msgspec.Struct, frozen=True):
         return self.only_synced_name is not None
 
     @property
-    def has_any(self) -> bool:
+    def has_custom_rules(self) -> bool:
         """Whether anything besides the default and temporary names may be ignored."""
         return bool(self.salt or self.exclusions.children)
 
@@ -188,7 +188,7 @@ class Ignore(msgspec.Struct, frozen=True):
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
-        if not self.has_any and is_in_git is self.is_in_git:
+        if not self.has_custom_rules and is_in_git is self.is_in_git:
             return self if folder is None else self.with_file(folder)
         inner = msgspec.structs.replace(
             self,

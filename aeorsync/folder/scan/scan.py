@@ -340,7 +340,7 @@ class Scan:
 
     def _not_ignored(self, frame: _Frame, folders: list[str]) -> list[str]:
         """Return the directories that are not ignored."""
-        if not frame.rules.has_any:
+        if not frame.rules.has_custom_rules:
             return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
