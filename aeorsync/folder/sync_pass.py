@@ -166,7 +166,7 @@ class SyncPass:
         if not self._context.remaining.needs_full_pass:
             self._context.report_problems(changes.problems)
         if self._scan_scope.paths is None:
-            user_rules = changes.rules.without(())
+            user_rules = changes.rules.with_exclusions(())
             problems = await bridge.run(
                 exclusions.local_problems, self._pair.root, changes.exclusions, user_rules
             )

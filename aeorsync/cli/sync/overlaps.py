@@ -91,7 +91,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
     if place.ledger.exists():
         with suppress(AeorError), Ledger(place.ledger) as ledger:
             apart = ledger.journal.exclusions.all()
-    rules = Ignore.parse(folder.include, folder.exclude).without(apart)
+    rules = Ignore.parse(folder.include, folder.exclude).with_exclusions(apart)
     with SafeRoot(folder.local, "0" * 8) as root:
         return not Selection(root, rules).may_sync_inside(inner)
 

@@ -11,7 +11,7 @@
 
 A disk may be unmounted later. Its mount point is then an empty directory, although nobody deleted
 anything. The exclusion is therefore recorded, and the synced state at and below the path is
-dropped. From then on the path is ignored (`ignore.Ignore.without`), and nothing in it is read,
+dropped. From then on the path is ignored (`ignore.Ignore.with_exclusions`), and nothing in it is read,
 written, uploaded or deleted.
 """
 

@@ -181,7 +181,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether anything besides the default and temporary names may be ignored."""
         return bool(self.salt or self.exclusions.children)
 
-    def without(self, paths: Iterable[str]) -> "Ignore":
+    def with_exclusions(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
         return msgspec.structs.replace(self, exclusions=ExclusionTree.from_paths(paths))
 

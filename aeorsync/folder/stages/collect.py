@@ -162,7 +162,7 @@ class ChangeCollector:
             self._pair.root, self._ledger, private_folders.is_private
         )
         rules = replace(self._rules, is_private=private_folders.is_private)
-        self._rules = rules.without(self._exclusions)
+        self._rules = rules.with_exclusions(self._exclusions)
         if not self._pair.ledger_checked:
             self._discard_unreliable_state()
             self._pair.ledger_checked = True

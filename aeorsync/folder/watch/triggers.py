@@ -284,7 +284,7 @@ def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Rep
     def rules() -> IgnorePredicate:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
         excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
-        return Selection(root, given.without(excluded)).ignores
+        return Selection(root, given.with_exclusions(excluded)).ignores
 
     return Watch(
         root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
