@@ -66,7 +66,7 @@ class _StoredRules:
         if ignored := self.outermost_ignored(folder, is_folder=True):
             self._ignored[folder] = ignored
         else:
-            rules = self._rules[local.parent(folder)].enter(local.name(folder), None)
+            rules = self._rules[local.parent(folder)].for_subdirectory(local.name(folder), None)
             self._rules[folder] = rules.with_texts(self._texts.get(folder, ()))
 
 

@@ -113,7 +113,7 @@ class _UnreadableRulesError(Exception):
 
 
 class Ignore(msgspec.Struct, frozen=True):
-    """The ignore rules of one directory. `parse` creates the root's, `enter` the others.
+    """The ignore rules of one directory. `parse` creates the root's, `for_subdirectory` the others.
 
     Attributes:
         salt: A digest that changes whenever the rules do. Empty if there are none.
@@ -185,7 +185,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the root's rules with the given paths excluded."""
         return msgspec.structs.replace(self, exclusions=ExclusionTree.from_paths(paths))
 
-    def enter(self, name: str, folder: Directory | None) -> "Ignore":
+    def for_subdirectory(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
         if not self.has_custom_rules and is_in_git is self.is_in_git:
@@ -365,9 +365,9 @@ class Selection:
             with self._root.open_directory(folder) as held:
                 if encryption.is_locked(held.handle) or above.is_private(held.handle):
                     return None
-                return above.enter(name, held)
+                return above.for_subdirectory(name, held)
         except ParentGoneError:
-            return above.enter(name, None)
+            return above.for_subdirectory(name, None)
         except DiskError:
             # The directory is unreadable, which the scan reports. Its remote changes stay pending.
             return None

@@ -254,7 +254,7 @@ class Scan:
             os.close(handle)
             self.exclusions[path] = DISK if is_other_disk else PRIVATE
             return None
-        return _Frame(folder, frame.rules.enter(name, folder))
+        return _Frame(folder, frame.rules.for_subdirectory(name, folder))
 
     def _visit_some(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
@@ -602,7 +602,7 @@ class DirectoryComparison:
         for name in gone.removeprefix(path).removeprefix("/").split("/"):
             if rules.ignores(name, is_folder=True):
                 return lambda *_: False
-            rules, path = rules.enter(name, None), local.join(path, name)
+            rules, path = rules.for_subdirectory(name, None), local.join(path, name)
             if self._ledger.synced_state(local.join(path, FILE_NAME)) is not None:
                 # Its ignore file is gone too, and may have re-included the synced paths.
                 return lambda *_: True
