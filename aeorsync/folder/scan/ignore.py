@@ -210,7 +210,7 @@ class Ignore(msgspec.Struct, frozen=True):
         if temp_names.is_temp(name) or self.exclusions.children.get(name, _NOTHING) is None:
             return True
         if not self.salt:
-            return self._is_default(name, is_folder=is_folder)
+            return self._is_ignored_by_default(name, is_folder=is_folder)
         if self.only_synced_name is not None and (is_folder or name != self.only_synced_name):
             return True
         try:
@@ -238,9 +238,9 @@ class Ignore(msgspec.Struct, frozen=True):
             verdict = level.verdict(name, is_folder=is_folder)
             if verdict is not None:
                 return verdict
-        return self._is_default(name, is_folder=is_folder)
+        return self._is_ignored_by_default(name, is_folder=is_folder)
 
-    def _is_default(self, name: str, *, is_folder: bool) -> bool:
+    def _is_ignored_by_default(self, name: str, *, is_folder: bool) -> bool:
         if is_folder:
             return False
         return program_files.is_ignored_by_default(name, is_in_git=self.is_in_git)
