@@ -196,7 +196,7 @@ class Ignore(msgspec.Struct, frozen=True):
             excluded=tuple(level.for_subdirectory(name) for level in self.excluded),
             included=self.included and self.included.for_subdirectory(name),
             levels=tuple(level.for_subdirectory(name) for level in self.levels),
-            is_included=self._is_wanted(name, is_folder=True),
+            is_included=self._matches_include(name, is_folder=True),
             exclusions=self.exclusions.children.get(name) or _NOTHING,
         )
         return inner if folder is None else inner.with_file(folder)
@@ -215,14 +215,14 @@ class Ignore(msgspec.Struct, frozen=True):
             return True
         try:
             return self._matches_ignore(name, is_folder=is_folder) or not (
-                is_folder or self._is_wanted(name, is_folder=False)
+                is_folder or self._matches_include(name, is_folder=False)
             )
         except UnicodeEncodeError:
             return False
 
     def is_traversed_only(self, name: str) -> bool:
         """Whether a directory is not synced itself, although its contents may be."""
-        return not self._is_wanted(name, is_folder=True)
+        return not self._matches_include(name, is_folder=True)
 
     def includes(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this directory is synced itself."""
@@ -245,7 +245,7 @@ class Ignore(msgspec.Struct, frozen=True):
             return False
         return program_files.is_ignored_by_default(name, is_in_git=self.is_in_git)
 
-    def _is_wanted(self, name: str, *, is_folder: bool) -> bool:
+    def _matches_include(self, name: str, *, is_folder: bool) -> bool:
         if self.is_included or self.included is None:
             return True
         return bool(self.included.verdict(name, is_folder=is_folder))
