@@ -157,7 +157,7 @@ class Ignore(msgspec.Struct, frozen=True):
         exclude: Sequence[str] = (),
         on_problem: Callable[[Problem], None] = lambda _: None,
     ) -> Self:
-        """Return the rules of the options; `with_file` adds the ignore file of the top folder."""
+        """Return the rules of the options; `with_ignore_file` adds the ignore file of the top folder."""
         salt = content_hash(_RULES_VERSION + repr((tuple(include), tuple(exclude))).encode())
         return cls(
             salt=salt if include or exclude else b"",
@@ -189,7 +189,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
         if not self.has_custom_rules and is_in_git is self.is_in_git:
-            return self if folder is None else self.with_file(folder)
+            return self if folder is None else self.with_ignore_file(folder)
         inner = msgspec.structs.replace(
             self,
             is_in_git=is_in_git,
@@ -199,7 +199,7 @@ class Ignore(msgspec.Struct, frozen=True):
             is_included=self._matches_include(name, is_folder=True),
             exclusions=self.exclusions.children.get(name) or _NOTHING,
         )
-        return inner if folder is None else inner.with_file(folder)
+        return inner if folder is None else inner.with_ignore_file(folder)
 
     def ignores(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this directory is ignored, with all its contents.
@@ -250,7 +250,7 @@ class Ignore(msgspec.Struct, frozen=True):
             return True
         return bool(self.included.verdict(name, is_folder=is_folder))
 
-    def with_file(self, folder: Directory) -> "Ignore":
+    def with_ignore_file(self, folder: Directory) -> "Ignore":
         """Return the rules with those of the folder's own ignore file."""
         only, excluded = None, self.excluded
         try:
@@ -357,7 +357,7 @@ class Selection:
     def _load_folder_rules(self, folder: str, above: Ignore | None) -> Ignore | None:
         if not folder:
             with self._root.open_directory() as top:
-                return self._rules.with_file(top)
+                return self._rules.with_ignore_file(top)
         name = local.name(folder)
         if above is None or above.ignores(name, is_folder=True):
             return None

@@ -202,7 +202,7 @@ class Scan:
 
     def _top(self) -> _Frame:
         with self._root.open_directory() as top, translate_disk_errors(""):
-            rules = self._rules.with_file(top)
+            rules = self._rules.with_ignore_file(top)
             return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
 
     def _open_path(self, path: str) -> _Frame | None:
