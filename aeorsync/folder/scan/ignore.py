@@ -266,7 +266,7 @@ class Ignore(msgspec.Struct, frozen=True):
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
         except _UnreadableRulesError as error:
-            self._report(folder.path, error.why, f": {error}. Until then nothing there is synced")
+            self._report_problem(folder.path, error.why, f": {error}. Until then nothing there is synced")
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
             # upload ignored files.
@@ -294,7 +294,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(own, *self.levels),
         )
 
-    def _report(self, folder: str, why: ProblemReason, message: str) -> None:
+    def _report_problem(self, folder: str, why: ProblemReason, message: str) -> None:
         """Report a problem with a directory's ignore file as a problem of the directory."""
         shown = local.printable(local.join(folder, FILE_NAME))
         self.on_problem(Problem(local.printable(folder), why, shown + message))
@@ -302,7 +302,7 @@ class Ignore(msgspec.Struct, frozen=True):
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             message = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
-            self._report(folder, ProblemReason.UNREADABLE, message)
+            self._report_problem(folder, ProblemReason.UNREADABLE, message)
 
         try:
             return patterns.parse(_ignore_file_lines(decode_text(data)), pass_over)
