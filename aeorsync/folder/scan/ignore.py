@@ -257,12 +257,12 @@ class Ignore(msgspec.Struct, frozen=True):
             data = _read(folder, FILE_NAME)
             if data is None:
                 return self
-            levels = (_PatternLevel(self._patterns(folder.path, data)), *self.levels)
+            levels = (_PatternLevel(self._compile_patterns(folder.path, data)), *self.levels)
             digest, texts = content_hash(_RULES_VERSION + data), [decode_text(data)]
             for path in self.copies:
                 other = local.parent(path) == folder.path and _read(folder, local.name(path))
                 if other:
-                    excluded = (_PatternLevel(self._patterns(folder.path, other)), *excluded)
+                    excluded = (_PatternLevel(self._compile_patterns(folder.path, other)), *excluded)
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
         except _UnreadableRulesError as error:
@@ -299,7 +299,7 @@ class Ignore(msgspec.Struct, frozen=True):
         shown = local.printable(local.join(folder, FILE_NAME))
         self.on_problem(Problem(local.printable(folder), why, shown + message))
 
-    def _patterns(self, folder: str, data: bytes) -> Patterns:
+    def _compile_patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             message = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
             self._report_problem(folder, ProblemReason.UNREADABLE, message)
