@@ -319,7 +319,7 @@ class Selection:
     def __init__(self, root: SafeRoot, rules: Ignore) -> None:
         self._root = root
         self._rules = rules
-        self._known: OrderedDict[str, Ignore | None] = OrderedDict()
+        self._rules_cache: OrderedDict[str, Ignore | None] = OrderedDict()
 
     def includes(self, path: str, *, is_folder: bool) -> bool:
         """Whether a path is synced."""
@@ -339,19 +339,19 @@ class Selection:
 
     def _rules_of(self, folder: str) -> Ignore | None:
         """Return the rules of a directory, or None if the directory is ignored."""
-        if folder in self._known:
-            self._known.move_to_end(folder)
-            return self._known[folder]
+        if folder in self._rules_cache:
+            self._rules_cache.move_to_end(folder)
+            return self._rules_cache[folder]
         # A loop, for a path may have more components than calls can be nested.
         unknown = [
-            one for one in (*local.path_and_ancestors(folder), "") if one not in self._known
+            one for one in (*local.path_and_ancestors(folder), "") if one not in self._rules_cache
         ]
         for one in reversed(unknown):
-            above = self._known[local.parent(one)] if one else None
-            self._known[one] = self._load_folder_rules(one, above)
-        rules = self._known[folder]
-        while len(self._known) > _CACHE_SIZE:
-            self._known.popitem(last=False)
+            above = self._rules_cache[local.parent(one)] if one else None
+            self._rules_cache[one] = self._load_folder_rules(one, above)
+        rules = self._rules_cache[folder]
+        while len(self._rules_cache) > _CACHE_SIZE:
+            self._rules_cache.popitem(last=False)
         return rules
 
     def _load_folder_rules(self, folder: str, above: Ignore | None) -> Ignore | None:
