@@ -43,7 +43,7 @@ class Listing(msgspec.Struct):
 
     Attributes:
         folders: Names of directories.
-        others: Names of all other entries.
+        non_folders: Names of all other entries.
         temps: Names of temporary files, which are in no other list. The folder's ID file and the
             private marker are in no list.
         broken: Names that are not UTF-8, which are in no other list.
@@ -51,7 +51,7 @@ class Listing(msgspec.Struct):
     """
 
     folders: list[str] = []
-    others: list[str] = []
+    non_folders: list[str] = []
     temps: list[str] = []
     broken: list[str] = []
     stats: list[StatFields] | None = None
@@ -59,10 +59,10 @@ class Listing(msgspec.Struct):
     def stat_batches(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
         """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""
         if self.stats is not None:
-            yield self.others, self.stats
+            yield self.non_folders, self.stats
             return
-        for start in range(0, len(self.others), SLICE):
-            some = self.others[start : start + SLICE]
+        for start in range(0, len(self.non_folders), SLICE):
+            some = self.non_folders[start : start + SLICE]
             yield some, stat_entries(handle, some)
 
 
@@ -72,7 +72,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     If the disk may list names in another spelling, ``known`` are the original spellings.
     """
     found = Listing()
-    folders, others = found.folders, found.others
+    folders, others = found.folders, found.non_folders
     for entry in entries(handle):
         (folders if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
     if known is not None:
@@ -95,7 +95,7 @@ def read_named(handle: int, names: Iterable[str]) -> Listing:
         if stat.S_ISDIR(fields[0]):
             found.folders.append(name)
         elif fields != GONE and not temp_names.is_temp(name):
-            found.others.append(name)
+            found.non_folders.append(name)
             seen.append(fields)
     found.stats = seen
     return found
@@ -107,8 +107,8 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     ``salt`` is additional data that must match for the digests to be equal.
     """
     state = hasher().update(_join_names(listing.folders))
-    if len(listing.others) <= SLICE:
-        listing.stats = stat_entries(handle, listing.others)
+    if len(listing.non_folders) <= SLICE:
+        listing.stats = stat_entries(handle, listing.non_folders)
     for some, seen in listing.stat_batches(handle):
         state.update(_join_names(some)).update(marshal.dumps(seen, _FORM))
     found = state.digest()[:_SIZE]
@@ -132,9 +132,9 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
 
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
     """Restore the original spelling of names that the disk lists differently."""
-    listed = [name for name in (*found.folders, *found.others) if not name.isascii()]
+    listed = [name for name in (*found.folders, *found.non_folders) if not name.isascii()]
     given = names.original_spellings(handle, filter(is_utf8, listed), known) if listed else {}
-    for some in (found.folders, found.others) if given else ():
+    for some in (found.folders, found.non_folders) if given else ():
         some[:] = [given.get(name, name) for name in some]
 
 

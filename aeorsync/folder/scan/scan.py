@@ -292,7 +292,7 @@ class Scan:
         except OSError as error:
             self.report_os_error(folder.path, error)
             return
-        if not internal_files.TRIGGER_NAMES.isdisjoint(found.others) and self._is_own(
+        if not internal_files.TRIGGER_NAMES.isdisjoint(found.non_folders) and self._is_own(
             frame, found
         ):
             return
@@ -321,7 +321,7 @@ class Scan:
         """Exclude aeorsync's own files in a directory. Return whether all of it is excluded."""
         folder = frame.folder
         found = found or listing.read(folder.handle)
-        names = {*found.folders, *found.others}
+        names = {*found.folders, *found.non_folders}
 
         def head(name: str) -> bytes:
             return folder.read_first_bytes(name, internal_files.HEAD_SIZE)
@@ -332,7 +332,7 @@ class Scan:
             paths = [folder.path] if folder.path else included  # the top cannot be left out itself
             self.exclusions.update(dict.fromkeys(paths, whole.value))
             return True
-        for name in internal_files.TRIGGER_NAMES.intersection(found.others):
+        for name in internal_files.TRIGGER_NAMES.intersection(found.non_folders):
             own = internal_files.classify_file(name, head)
             if own is not None and not frame.rules.ignores(name, is_folder=False):
                 self.exclusions[local.join(folder.path, name)] = own.value
@@ -380,7 +380,7 @@ class DirectoryComparison:
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
                 self._skip(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
-        start, first, left = 0, "", len(found.others)
+        start, first, left = 0, "", len(found.non_folders)
         for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
@@ -403,7 +403,7 @@ class DirectoryComparison:
         known = {
             row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)
         }
-        yield from self._others(found.others, found.stats or [], known)
+        yield from self._others(found.non_folders, found.stats or [], known)
         yield from self._folders(found.folders, known)
         yield from self._scan_removed_entries(known)
         yield from self._copies_gone(found, names)
@@ -617,7 +617,7 @@ class DirectoryComparison:
             if names is not None and name not in names:
                 continue
             # Something else may have their name by now.
-            if name in found.folders or name in found.others or self._is_gone(name):
+            if name in found.folders or name in found.non_folders or self._is_gone(name):
                 yield from self._missing_copy(path, copy)
 
     def _missing_copy(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:

@@ -141,7 +141,7 @@ def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: W
 
     def refused(handle: int, known: Collection[str] | None) -> Listing:
         found = real(handle, known)
-        if "file" in found.others:
+        if "file" in found.non_folders:
             raise PermissionError(13, "Permission denied")
         return found
 
