@@ -117,7 +117,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
         # An unreadable directory stays as it is; the scan reports it.
         with suppress(AeorError), root.open_directory(path) as folder, translate_disk_errors(path):
             found = listing.read(folder.handle)
-            names = (*found.folders, *found.non_folders, *found.broken)
+            names = (*found.folders, *found.non_folders, *found.non_utf8_names)
             left = {local.join(path, name) for name in names} - deleted
             steps = [
                 step

@@ -46,14 +46,14 @@ class Listing(msgspec.Struct):
         non_folders: Names of all other entries.
         temps: Names of temporary files, which are in no other list. The folder's ID file and the
             private marker are in no list.
-        broken: Names that are not UTF-8, which are in no other list.
+        non_utf8_names: Names that are not UTF-8, which are in no other list.
         stats: The stats of ``others``, or None if there are too many for one slice.
     """
 
     folders: list[str] = []
     non_folders: list[str] = []
     temps: list[str] = []
-    broken: list[str] = []
+    non_utf8_names: list[str] = []
     stats: list[StatFields] | None = None
 
     def stat_batches(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
@@ -139,9 +139,9 @@ def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
 
 
 def _separate_broken(found: Listing, some: list[str]) -> None:
-    """Move names that are not UTF-8 to ``broken``: no database and no server can hold them."""
+    """Move names that are not UTF-8 to ``non_utf8_names``: no database and no server can hold them."""
     if not is_utf8("/".join(some)):
-        found.broken += [name for name in some if not is_utf8(name)]
+        found.non_utf8_names += [name for name in some if not is_utf8(name)]
         some[:] = [name for name in some if is_utf8(name)]
 
 

@@ -377,7 +377,7 @@ class DirectoryComparison:
 
     def run(self, found: Listing) -> Iterator[LocalChange]:
         """Yield the changes in the directory, sorted by name, slice by slice."""
-        for name in found.broken:
+        for name in found.non_utf8_names:
             if not self._rules.ignores(name, is_folder=False):
                 self._skip(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.non_folders)
