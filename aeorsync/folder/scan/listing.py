@@ -44,7 +44,7 @@ class Listing(msgspec.Struct):
     Attributes:
         folders: Names of directories.
         non_folders: Names of all other entries.
-        temps: Names of temporary files, which are in no other list. The folder's ID file and the
+        temp_files: Names of temporary files, which are in no other list. The folder's ID file and the
             private marker are in no list.
         non_utf8_names: Names that are not UTF-8, which are in no other list.
         stats: The stats of ``others``, or None if there are too many for one slice.
@@ -52,7 +52,7 @@ class Listing(msgspec.Struct):
 
     folders: list[str] = []
     non_folders: list[str] = []
-    temps: list[str] = []
+    temp_files: list[str] = []
     non_utf8_names: list[str] = []
     stats: list[StatFields] | None = None
 
@@ -80,7 +80,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     folders.sort()
     others.sort()
     start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER)
-    found.temps = [name for name in others[start:stop] if name not in _PERMANENT]
+    found.temp_files = [name for name in others[start:stop] if name not in _PERMANENT]
     del others[start:stop]
     _separate_broken(found, folders)
     _separate_broken(found, others)

@@ -297,7 +297,7 @@ class Scan:
         ):
             return
         below = found.folders
-        self.temps += [local.join(folder.path, name) for name in found.temps]
+        self.temps += [local.join(folder.path, name) for name in found.temp_files]
         if digest != self.ledger.listing_digest(folder.path):
             comparison = DirectoryComparison(self, folder, rules, since)
             yield from comparison.run(found)
