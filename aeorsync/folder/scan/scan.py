@@ -111,7 +111,7 @@ class Scan:
         self.ignore_texts: dict[str, list[str]] = {}
         self._rules = replace(rules, texts=self.ignore_texts)
         self._on_problem = on_problem
-        self._seen: list[tuple[str, bytes]] = []
+        self._clean_digests: list[tuple[str, bytes]] = []
         self.ledger = ledger
         self.clock = clock
         self.has_copies = bool(ledger.conflict_copies())
@@ -303,7 +303,7 @@ class Scan:
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_clean:
-                self._seen.append((folder.path, digest))
+                self._clean_digests.append((folder.path, digest))
             self._flush(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
         if depth > _MAX_OPEN_DEPTH:
@@ -345,13 +345,13 @@ class Scan:
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
     def _flush(self, minimum: int = 1) -> None:
-        if len(self._seen) + len(self.refreshed) < minimum:
+        if len(self._clean_digests) + len(self.refreshed) < minimum:
             return
         with self.ledger.transaction(durable=False):
             for path, fingerprint, is_racy in self.refreshed:
                 self.ledger.update_fingerprint(path, fingerprint, is_racy=is_racy)
-            self.ledger.store_digests(self._seen)
-        self._seen, self.refreshed = [], []
+            self.ledger.store_digests(self._clean_digests)
+        self._clean_digests, self.refreshed = [], []
 
 
 class DirectoryComparison:
