@@ -156,7 +156,7 @@ class SyncPass:
             await self._execute_plan(plan)
         await guard.finish()
         await bridge.run(stale_copies.report_removed, context)
-        await bridge.run(self._remove_stale_temps, verified.local.scan.temps, planned.skipped)
+        await bridge.run(self._remove_stale_temps, verified.local.scan.temp_files, planned.skipped)
         self._rescan_kept_folders(plan)
         if scan_scope.paths is None:
             await bridge.run(directory_ids.store_missing_ids, pair.root, self._ledger)

@@ -100,7 +100,7 @@ def restart(world: World) -> dict[str, str]:
     """Clean up temporary files as the next run would, and return the folder's contents."""
     scan = world.look()
     list(scan.all())
-    clean_temp_files(world.root, world.ledger, scan.temps, world.clock)
+    clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     texts = {path.name: path.read_text() for path in world.path.iterdir()}
     assert not [name for name in texts if name.startswith(".")]
     return texts
@@ -114,7 +114,7 @@ def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: W
     world.ledger.add_partial_download(PartialDownload("large", kept, b""))
     scan = world.look()
     assert list(scan.all()) == []
-    assert clean_temp_files(world.root, world.ledger, scan.temps, SystemClock()) == []
+    assert clean_temp_files(world.root, world.ledger, scan.temp_files, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
     assert world.scan() == {}
 
@@ -131,7 +131,7 @@ def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> N
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
     scan = world.look()
     list(scan.all())
-    [trouble] = clean_temp_files(world.root, world.ledger, scan.temps, world.clock)
+    [trouble] = clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     assert (world.path / trouble.path).read_text() == "mine"
     assert list(world.scan()) == [trouble.path]
 

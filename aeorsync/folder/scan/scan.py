@@ -115,7 +115,7 @@ class Scan:
         self.ledger = ledger
         self.clock = clock
         self.has_copies = bool(ledger.conflict_copies())
-        self.temps: list[str] = []
+        self.temp_files: list[str] = []
         self.exclusions: dict[str, str] = {}
         self.unread: set[str] = set()
         self.refreshed: list[tuple[str, Fingerprint, bool]] = []
@@ -297,7 +297,7 @@ class Scan:
         ):
             return
         below = found.folders
-        self.temps += [local.join(folder.path, name) for name in found.temp_files]
+        self.temp_files += [local.join(folder.path, name) for name in found.temp_files]
         if digest != self.ledger.listing_digest(folder.path):
             comparison = DirectoryComparison(self, folder, rules, since)
             yield from comparison.run(found)

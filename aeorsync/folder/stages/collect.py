@@ -105,7 +105,7 @@ class ChangeCollector:
         has_cleaned = False
         if not pair.temps_cleaned and self._scan_scope.paths is None:
             pair.temps_cleaned = True
-            if scanned.scan.temps and not self._options.dry_run:
+            if scanned.scan.temp_files and not self._options.dry_run:
                 self._clean_temp_files(scanned.scan)
                 has_cleaned = True
         # This must follow the cleanup, which identifies temporary files by the synced state.
@@ -186,7 +186,7 @@ class ChangeCollector:
             scan = self._new_scan()
             local_changes = list(scan.all())
             problems: list[Problem] = []
-            if scan.temps and not self._options.dry_run:
+            if scan.temp_files and not self._options.dry_run:
                 # The cleanup needs the synced state to identify files that were moved aside.
                 self._clean_temp_files(scan)
                 problems = list(self._problems)
@@ -236,7 +236,7 @@ class ChangeCollector:
         pair = self._pair
         delete_obsolete_partials(pair.root, self._ledger, pair.transfers.downloads.__contains__)
         # Another scan follows, so only the problems of the cleanup are kept.
-        self._problems[:] = clean_temp_files(pair.root, self._ledger, scan.temps, pair.clock)
+        self._problems[:] = clean_temp_files(pair.root, self._ledger, scan.temp_files, pair.clock)
 
     def _new_scan(self) -> Scan:
         pair = self._pair
