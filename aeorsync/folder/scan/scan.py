@@ -132,7 +132,7 @@ class Scan:
         self._root.require_present()
         self._flush()
 
-    def some(self, paths: Iterable[str]) -> Iterator[LocalChange]:
+    def changes_at(self, paths: Iterable[str]) -> Iterator[LocalChange]:
         """Yield the local changes at and below the given paths.
 
         Raises the same errors as `all`.

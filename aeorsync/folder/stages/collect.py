@@ -223,7 +223,7 @@ class ChangeCollector:
 
     def _run_scan(self) -> LocalScan:
         scan, paths = self._new_scan(), self._scan_scope.paths
-        found = scan.all() if paths is None else scan.some(paths)
+        found = scan.all() if paths is None else scan.changes_at(paths)
         changes = {change.path: change for change in found}
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
