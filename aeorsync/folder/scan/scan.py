@@ -139,7 +139,7 @@ class Scan:
         """
         self._root.require_present()
         done: set[str] = set()
-        for path, named in sorted(self._folders_of(paths).items()):
+        for path, named in sorted(self._group_by_folder(paths).items()):
             if not done.isdisjoint(local.path_and_ancestors(path)):
                 continue
             frame = self._open_path(path)
@@ -178,7 +178,7 @@ class Scan:
                 path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is"
             )
 
-    def _folders_of(self, paths: Iterable[str]) -> dict[str, set[str]]:
+    def _group_by_folder(self, paths: Iterable[str]) -> dict[str, set[str]]:
         """Return the folders to compare, each with the names in it that are to be walked."""
         folders: dict[str, set[str]] = {}
         gone: dict[str, str] = {"": ""}
