@@ -184,11 +184,11 @@ class Scan:
         gone: dict[str, str] = {"": ""}
         for path in paths:
             # If a folder above the path is gone, compare where the topmost missing one was.
-            first = self._first_gone(local.parent(path), gone) or path
+            first = self._topmost_missing_folder(local.parent(path), gone) or path
             folders.setdefault(local.parent(first), set()).update({local.name(first)} - {""})
         return folders
 
-    def _first_gone(self, folder: str, known: dict[str, str]) -> str:
+    def _topmost_missing_folder(self, folder: str, known: dict[str, str]) -> str:
         """Return the topmost missing folder on the way to a folder; empty when none is missing."""
         ancestors: list[str] = []
         while folder not in known:
