@@ -128,7 +128,7 @@ class Scan:
             UnavailableError: The folder itself or the ledger cannot be accessed.
         """
         self._root.require_present()
-        yield from self._walk(self._top())
+        yield from self._walk(self._open_root())
         self._root.require_present()
         self._flush()
 
@@ -200,14 +200,14 @@ class Scan:
             folder = one
         return known[folder]
 
-    def _top(self) -> _Frame:
+    def _open_root(self) -> _Frame:
         with self._root.open_directory() as top, translate_disk_errors(""):
             rules = self._rules.with_ignore_file(top)
             return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
 
     def _open_path(self, path: str) -> _Frame | None:
         """Open a directory by its path. Return None if it is ignored or cannot be opened."""
-        frame = self._top()
+        frame = self._open_root()
         for name in path.split("/") if path else ():
             below = None
             if not frame.rules.ignores(name, is_folder=True):
