@@ -223,7 +223,7 @@ class Scan:
         stack = [top]
         try:
             if named:
-                yield from self._visit_some(top, named)
+                yield from self._compare_named_entries(top, named)
             else:
                 yield from self._visit(top, len(stack))
             while stack:
@@ -256,7 +256,7 @@ class Scan:
             return None
         return _Frame(folder, frame.rules.for_subdirectory(name, folder))
 
-    def _visit_some(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
+    def _compare_named_entries(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
         if self._is_locked(frame):
             return
