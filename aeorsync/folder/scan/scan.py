@@ -225,14 +225,14 @@ class Scan:
             if named:
                 yield from self._compare_named_entries(top, named)
             else:
-                yield from self._visit(top, len(stack))
+                yield from self._compare_directory(top, len(stack))
             while stack:
                 name = next(stack[-1].subdirectories, None)
                 if name is None:
                     stack.pop().close()
                 elif (below := self._open_subfolder(stack[-1], name)) is not None:
                     stack.append(below)
-                    yield from self._visit(below, len(stack))
+                    yield from self._compare_directory(below, len(stack))
         finally:
             for frame in stack:
                 frame.close()
@@ -278,7 +278,7 @@ class Scan:
             self._flush(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
-    def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
+    def _compare_directory(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
         """Compare one directory, and queue its subdirectories."""
         bridge.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
