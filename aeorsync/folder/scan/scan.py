@@ -258,7 +258,7 @@ class Scan:
 
     def _compare_named_entries(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
-        if self._is_locked(frame):
+        if self._report_if_locked(frame):
             return
         below: list[str] = []
         names = sorted(named)
@@ -282,7 +282,7 @@ class Scan:
         """Compare one directory, and queue its subdirectories."""
         bridge.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
-        if self._is_locked(frame):
+        if self._report_if_locked(frame):
             return
         since = self.clock.now_ns()
         try:
@@ -309,7 +309,7 @@ class Scan:
         if depth > _MAX_OPEN_DEPTH:
             frame.close()
 
-    def _is_locked(self, frame: _Frame) -> bool:
+    def _report_if_locked(self, frame: _Frame) -> bool:
         """Whether a directory is encrypted and locked. If so, report it."""
         if not encryption.is_locked(frame.folder.handle):
             return False
