@@ -248,7 +248,7 @@ def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
 ) -> None:
     shutil.copytree(data, a.path / "data.aeorsync")
     with monkeypatch.context() as older:
-        older.setattr(Scan, "_is_own", lambda *_: False)
+        older.setattr(Scan, "_exclude_own_files", lambda *_: False)
         older.setattr(internal_files, "classify_content", lambda _: None)
         older.setattr(exclusions, "find_remote_own_data", lambda *_, **__: {})
         sync(a, b)

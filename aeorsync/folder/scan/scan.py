@@ -265,7 +265,7 @@ class Scan:
         for at in range(0, len(names), listing.SLICE):
             some = set(names[at : at + listing.SLICE])
             try:
-                if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._is_own(frame):
+                if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._exclude_own_files(frame):
                     return
                 found = listing.read_named(frame.folder.handle, some)
             except OSError as error:
@@ -292,7 +292,7 @@ class Scan:
         except OSError as error:
             self.report_os_error(folder.path, error)
             return
-        if not internal_files.TRIGGER_NAMES.isdisjoint(found.non_folders) and self._is_own(
+        if not internal_files.TRIGGER_NAMES.isdisjoint(found.non_folders) and self._exclude_own_files(
             frame, found
         ):
             return
@@ -317,7 +317,7 @@ class Scan:
         self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, message)
         return True
 
-    def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
+    def _exclude_own_files(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
         """Exclude aeorsync's own files in a directory. Return whether all of it is excluded."""
         folder = frame.folder
         found = found or listing.read(folder.handle)
