@@ -130,7 +130,7 @@ class Scan:
         self._root.require_present()
         yield from self._walk(self._open_root())
         self._root.require_present()
-        self._flush()
+        self._flush_to_ledger()
 
     def changes_at(self, paths: Iterable[str]) -> Iterator[LocalChange]:
         """Yield the local changes at and below the given paths.
@@ -148,7 +148,7 @@ class Scan:
             yield from self._walk(frame, named)
             done.update(local.join(path, name) for name in named)
         self._root.require_present()
-        self._flush()
+        self._flush_to_ledger()
 
     def has_new_mode(self, synced: SyncedState | None, mode: int) -> bool:
         """Whether the read permissions of a file, which has ``mode`` now, were changed."""
@@ -275,7 +275,7 @@ class Scan:
             comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
-            self._flush(_BATCH)
+            self._flush_to_ledger(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
     def _compare_directory(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
@@ -304,7 +304,7 @@ class Scan:
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_clean:
                 self._clean_digests.append((folder.path, digest))
-            self._flush(_BATCH)
+            self._flush_to_ledger(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
         if depth > _MAX_OPEN_DEPTH:
             frame.close()
@@ -344,7 +344,7 @@ class Scan:
             return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
-    def _flush(self, minimum: int = 1) -> None:
+    def _flush_to_ledger(self, minimum: int = 1) -> None:
         if len(self._clean_digests) + len(self.refreshed) < minimum:
             return
         with self.ledger.transaction(durable=False):
