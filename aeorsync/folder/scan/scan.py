@@ -274,7 +274,7 @@ class Scan:
             since = self.clock.now_ns()
             comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
-            below += [name for name in found.folders if name not in comparison.closed]
+            below += [name for name in found.folders if name not in comparison.skipped_folders]
             self._flush_to_ledger(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
@@ -301,7 +301,7 @@ class Scan:
         if digest != self.ledger.listing_digest(folder.path):
             comparison = DirectoryComparison(self, folder, rules, since)
             yield from comparison.run(found)
-            below = [name for name in below if name not in comparison.closed]
+            below = [name for name in below if name not in comparison.skipped_folders]
             if comparison.is_clean:
                 self._clean_digests.append((folder.path, digest))
             self._flush_to_ledger(_BATCH)
@@ -373,7 +373,7 @@ class DirectoryComparison:
         has_copies = scan.has_copies and not rules.is_closed
         self._copies = scan.ledger.copies_in(folder.path) if has_copies else {}
         self.is_clean = True
-        self.closed: set[str] = set()
+        self.skipped_folders: set[str] = set()
 
     def run(self, found: Listing) -> Iterator[LocalChange]:
         """Yield the changes in the directory, sorted by name, slice by slice."""
@@ -537,7 +537,7 @@ class DirectoryComparison:
         path = local.join(self._folder.path, name)
         name_error = names.path_error(path)
         if name_error is not None:
-            self.closed.add(name)
+            self.skipped_folders.add(name)
             self._skip(
                 name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
             )
