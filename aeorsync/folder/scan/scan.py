@@ -273,7 +273,7 @@ class Scan:
                 return
             since = self.clock.now_ns()
             comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
-            yield from comparison.run_some(found, some)
+            yield from comparison.run_for_names(found, some)
             below += [name for name in found.folders if name not in comparison.skipped_folders]
             self._flush_to_ledger(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
@@ -398,7 +398,7 @@ class DirectoryComparison:
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
 
-    def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
+    def run_for_names(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield the changes among some entries. ``found`` lists those that exist."""
         known = {
             row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)
