@@ -386,7 +386,7 @@ class DirectoryComparison:
             last = some[-1] if left else None
             rows = self._ledger.fingerprints_in_range(self._folder.path, first, last)
             known = {row[0]: row[1:] for row in rows}
-            yield from self._others(some, stats, known)
+            yield from self._compare_non_directories(some, stats, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
             yield from self._folders(found.folders[start:stop], known)
             yield from self._scan_removed_entries(known)
@@ -403,12 +403,12 @@ class DirectoryComparison:
         known = {
             row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)
         }
-        yield from self._others(found.non_folders, found.stats or [], known)
+        yield from self._compare_non_directories(found.non_folders, found.stats or [], known)
         yield from self._folders(found.folders, known)
         yield from self._scan_removed_entries(known)
         yield from self._copies_gone(found, names)
 
-    def _others(
+    def _compare_non_directories(
         self, some: list[str], stats: list[StatFields], known: Known
     ) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
