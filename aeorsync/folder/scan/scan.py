@@ -455,7 +455,7 @@ class DirectoryComparison:
             if synced is not None and synced.kind is Kind.DIRECTORY:
                 yield from self._gone_below(path)
             try:
-                if found := self._read(path, fields[0], fingerprint, synced, copy):
+                if found := self._read_if_changed(path, fields[0], fingerprint, synced, copy):
                     yield self._note_change(found)
             except OSError as error:
                 self._report_os_error(name, error)
@@ -464,7 +464,7 @@ class DirectoryComparison:
                     name, ProblemReason.CHANGING, "is changing; the next scan will check it"
                 )
 
-    def _read(
+    def _read_if_changed(
         self,
         path: str,
         mode: int,
