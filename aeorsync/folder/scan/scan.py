@@ -388,7 +388,7 @@ class DirectoryComparison:
             known = {row[0]: row[1:] for row in rows}
             yield from self._compare_non_directories(some, stats, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
-            yield from self._folders(found.folders[start:stop], known)
+            yield from self._compare_subdirectories(found.folders[start:stop], known)
             yield from self._scan_removed_entries(known)
             # A very recent entry may change again without getting a new fingerprint.
             if self.is_clean and any(
@@ -404,7 +404,7 @@ class DirectoryComparison:
             row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)
         }
         yield from self._compare_non_directories(found.non_folders, found.stats or [], known)
-        yield from self._folders(found.folders, known)
+        yield from self._compare_subdirectories(found.folders, known)
         yield from self._scan_removed_entries(known)
         yield from self._copies_gone(found, names)
 
@@ -523,7 +523,7 @@ class DirectoryComparison:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
 
-    def _folders(self, some: list[str], known: Known) -> Iterator[LocalChange]:
+    def _compare_subdirectories(self, some: list[str], known: Known) -> Iterator[LocalChange]:
         for name in some:
             row = known.pop(name, None)
             if self._rules.ignores(name, is_folder=True):
