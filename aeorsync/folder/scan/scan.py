@@ -531,9 +531,9 @@ class DirectoryComparison:
             elif self._rules.is_traversed_only(name):
                 self._forget(name, row, below=False)
             elif row is None or row[0] != Kind.DIRECTORY:
-                yield from self._new_folder(name)
+                yield from self._new_folder_change(name)
 
-    def _new_folder(self, name: str) -> Iterator[LocalChange]:
+    def _new_folder_change(self, name: str) -> Iterator[LocalChange]:
         path = local.join(self._folder.path, name)
         name_error = names.path_error(path)
         if name_error is not None:
