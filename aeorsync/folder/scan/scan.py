@@ -552,7 +552,7 @@ class DirectoryComparison:
             if self._rules.ignores(name, is_folder=is_folder):
                 self._forget(name, row)
                 continue
-            if not self._is_gone(name):
+            if not self._confirm_missing(name):
                 continue
             path = local.join(self._folder.path, name)
             if is_folder and self._rules.is_traversed_only(name):
@@ -562,7 +562,7 @@ class DirectoryComparison:
             if is_folder:
                 yield from self._gone_below(path)
 
-    def _is_gone(self, name: str) -> bool:
+    def _confirm_missing(self, name: str) -> bool:
         """Confirm with `stat` that an unlisted name is missing. Report it if it exists."""
         try:
             if self._folder.stat(name) is None:
@@ -617,7 +617,7 @@ class DirectoryComparison:
             if names is not None and name not in names:
                 continue
             # Something else may have their name by now.
-            if name in found.folders or name in found.non_folders or self._is_gone(name):
+            if name in found.folders or name in found.non_folders or self._confirm_missing(name):
                 yield from self._missing_copy(path, copy)
 
     def _missing_copy(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
