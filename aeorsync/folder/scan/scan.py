@@ -453,7 +453,7 @@ class DirectoryComparison:
             if synced is not None and synced.fingerprint == fingerprint and not synced.is_racy:
                 return
             if synced is not None and synced.kind is Kind.DIRECTORY:
-                yield from self._gone_below(path)
+                yield from self._deletions_below(path)
             try:
                 if found := self._read_if_changed(path, fields[0], fingerprint, synced, copy):
                     yield self._note_change(found)
@@ -560,7 +560,7 @@ class DirectoryComparison:
             else:
                 yield self._record_missing_path(path, self._ledger.synced_state(path))
             if is_folder:
-                yield from self._gone_below(path)
+                yield from self._deletions_below(path)
 
     def _confirm_missing(self, name: str) -> bool:
         """Confirm with `stat` that an unlisted name is missing. Report it if it exists."""
@@ -576,7 +576,7 @@ class DirectoryComparison:
         self._skip(name, ProblemReason.DISK, text)
         return False
 
-    def _gone_below(self, path: str) -> Iterator[LocalChange]:
+    def _deletions_below(self, path: str) -> Iterator[LocalChange]:
         """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(
