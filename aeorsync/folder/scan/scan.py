@@ -396,7 +396,7 @@ class DirectoryComparison:
             ):
                 self.is_clean = False
             start, first = stop, f"{last}\0"
-        yield from self._copies_gone(found)
+        yield from self._deleted_conflict_copies(found)
 
     def run_for_names(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield the changes among some entries. ``found`` lists those that exist."""
@@ -406,7 +406,7 @@ class DirectoryComparison:
         yield from self._compare_non_directories(found.non_folders, found.stats or [], known)
         yield from self._compare_subdirectories(found.folders, known)
         yield from self._scan_removed_entries(known)
-        yield from self._copies_gone(found, names)
+        yield from self._deleted_conflict_copies(found, names)
 
     def _compare_non_directories(
         self, some: list[str], stats: list[StatFields], known: Known
@@ -608,7 +608,7 @@ class DirectoryComparison:
                 return lambda *_: True
         return lambda name, is_folder: rules.includes(name, is_folder=is_folder)
 
-    def _copies_gone(
+    def _deleted_conflict_copies(
         self, found: Listing, names: AbstractSet[str] | None = None
     ) -> Iterator[LocalChange]:
         """Yield the conflict copies that the listing lacks, among ``names`` or among all."""
