@@ -592,7 +592,7 @@ class DirectoryComparison:
             ledger.forget(ignored)
         for below, copy in ledger.conflict_copies().items():
             if local.is_inside(below, path):
-                yield from self._missing_copy(below, copy)
+                yield from self._handle_missing_copy(below, copy)
 
     def _inclusion_test(self, gone: str) -> Callable[[str, bool], bool]:
         """Return a test of whether a name in a deleted directory would be synced."""
@@ -618,9 +618,9 @@ class DirectoryComparison:
                 continue
             # Something else may have their name by now.
             if name in found.folders or name in found.non_folders or self._confirm_missing(name):
-                yield from self._missing_copy(path, copy)
+                yield from self._handle_missing_copy(path, copy)
 
-    def _missing_copy(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
+    def _handle_missing_copy(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_provisional:
             self._ledger.drop_copy(path)
