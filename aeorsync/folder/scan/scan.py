@@ -421,13 +421,13 @@ class DirectoryComparison:
                 continue
             path = local.join(self._folder.path, name)
             if path not in self._copies and self._rules.ignores(name, is_folder=False):
-                self._forget(name, row)
+                self._forget_ignored(name, row)
             else:
                 yield from self._compare_non_directory(path, name, fields, row)
         if ignored and not self._rules.is_closed:
             with self._ledger.transaction():
                 for name, row in ignored:
-                    self._forget(name, row)
+                    self._forget_ignored(name, row)
 
     def _compare_non_directory(
         self, path: str, name: str, fields: StatFields, row: Row | None
@@ -527,9 +527,9 @@ class DirectoryComparison:
         for name in some:
             row = known.pop(name, None)
             if self._rules.ignores(name, is_folder=True):
-                self._forget(name, row)
+                self._forget_ignored(name, row)
             elif self._rules.is_traversed_only(name):
-                self._forget(name, row, below=False)
+                self._forget_ignored(name, row, below=False)
             elif row is None or row[0] != Kind.DIRECTORY:
                 yield from self._new_folder_change(name)
 
@@ -550,13 +550,13 @@ class DirectoryComparison:
         for name, row in known.items():
             is_folder = row[0] == Kind.DIRECTORY
             if self._rules.ignores(name, is_folder=is_folder):
-                self._forget(name, row)
+                self._forget_ignored(name, row)
                 continue
             if not self._confirm_missing(name):
                 continue
             path = local.join(self._folder.path, name)
             if is_folder and self._rules.is_traversed_only(name):
-                self._forget(name, row, below=False)
+                self._forget_ignored(name, row, below=False)
             else:
                 yield self._record_missing_path(path, self._ledger.synced_state(path))
             if is_folder:
@@ -628,7 +628,7 @@ class DirectoryComparison:
         else:
             yield self._note_change(LocalChange(path, None, copy=copy))
 
-    def _forget(self, name: str, row: Row | None, *, below: bool = True) -> None:
+    def _forget_ignored(self, name: str, row: Row | None, *, below: bool = True) -> None:
         """Drop the synced state of an ignored entry, so that it never appears deleted."""
         # In a closed directory it is ignored only until the ignore file is readable again.
         if row is None or self._rules.is_closed:
