@@ -456,7 +456,7 @@ class DirectoryComparison:
                 yield from self._deletions_below(path)
             try:
                 if found := self._read_if_changed(path, fields[0], fingerprint, synced, copy):
-                    yield self._note_change(found)
+                    yield self._mark_dirty(found)
             except OSError as error:
                 self._report_os_error(name, error)
             except StaleError:
@@ -542,7 +542,7 @@ class DirectoryComparison:
                 name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
             )
             return
-        yield self._note_change(
+        yield self._mark_dirty(
             LocalChange(path, FOLDER_FINGERPRINT, self._ledger.synced_state(path))
         )
 
@@ -626,7 +626,7 @@ class DirectoryComparison:
             self._ledger.drop_copy(path)
             self.is_clean = False
         else:
-            yield self._note_change(LocalChange(path, None, copy=copy))
+            yield self._mark_dirty(LocalChange(path, None, copy=copy))
 
     def _forget_ignored(self, name: str, row: Row | None, *, below: bool = True) -> None:
         """Drop the synced state of an ignored entry, so that it never appears deleted."""
@@ -640,9 +640,9 @@ class DirectoryComparison:
             self._ledger.forget([path])
 
     def _record_missing_path(self, path: str, synced: SyncedState | None) -> LocalChange:
-        return self._note_change(LocalChange(path, None, synced, was_looked_up=True))
+        return self._mark_dirty(LocalChange(path, None, synced, was_looked_up=True))
 
-    def _note_change(self, found: LocalChange) -> LocalChange:
+    def _mark_dirty(self, found: LocalChange) -> LocalChange:
         self.is_clean = False
         return found
 
