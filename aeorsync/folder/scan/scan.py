@@ -379,7 +379,7 @@ class DirectoryComparison:
         """Yield the changes in the directory, sorted by name, slice by slice."""
         for name in found.non_utf8_names:
             if not self._rules.ignores(name, is_folder=False):
-                self._skip(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
+                self._report_skipped(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.non_folders)
         for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
@@ -435,18 +435,18 @@ class DirectoryComparison:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if fields == GONE:
-            self._skip(
+            self._report_skipped(
                 name, ProblemReason.CHANGING, "is being changed; the next scan will check it"
             )
             return
         fingerprint = Fingerprint.from_stat_fields(*fields)
         name_error = names.path_error(path) if row is None else None
         if fingerprint is None:
-            self._skip(
+            self._report_skipped(
                 name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
             )
         elif name_error is not None:
-            self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")
+            self._report_skipped(name, ProblemReason.NAME, f"is left out: {name_error}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
             synced = self._ledger.synced_state(path) if is_known else None
@@ -460,7 +460,7 @@ class DirectoryComparison:
             except OSError as error:
                 self._report_os_error(name, error)
             except StaleError:
-                self._skip(
+                self._report_skipped(
                     name, ProblemReason.CHANGING, "is changing; the next scan will check it"
                 )
 
@@ -486,7 +486,7 @@ class DirectoryComparison:
             if self._folder.fingerprint(name) != fingerprint:
                 raise StaleError("it was replaced")
             if (name_error := names.link_target_error(target)) is not None:
-                self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")
+                self._report_skipped(name, ProblemReason.NAME, f"is left out: {name_error}")
                 return None
             found = LocalChange(
                 path, fingerprint, synced, None, target, copy, fingerprint.is_racy(now)
@@ -538,7 +538,7 @@ class DirectoryComparison:
         name_error = names.path_error(path)
         if name_error is not None:
             self.skipped_folders.add(name)
-            self._skip(
+            self._report_skipped(
                 name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
             )
             return
@@ -573,7 +573,7 @@ class DirectoryComparison:
             self._report_os_error(name, error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
-        self._skip(name, ProblemReason.DISK, text)
+        self._report_skipped(name, ProblemReason.DISK, text)
         return False
 
     def _deletions_below(self, path: str) -> Iterator[LocalChange]:
@@ -650,7 +650,7 @@ class DirectoryComparison:
         self.is_clean = False
         self._scan.report_os_error(local.join(self._folder.path, name), error)
 
-    def _skip(self, name: str, reason: ProblemReason, message: str) -> None:
+    def _report_skipped(self, name: str, reason: ProblemReason, message: str) -> None:
         self.is_clean = False
         self._scan.report_skipped(local.join(self._folder.path, name), reason, message)
 
