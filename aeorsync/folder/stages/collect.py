@@ -83,7 +83,7 @@ class ChangeCollector:
 
     async def run(self) -> Changes | None:
         """Return the changes, or None if they are incomplete and a full pass must follow."""
-        await bridge.run(self._prepare)
+        await bridge.run(self._load_rules_and_conflicts)
         scanned, report = await self._collect_changes()
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
@@ -147,7 +147,7 @@ class ChangeCollector:
         finally:
             await end([reading])
 
-    def _prepare(self) -> None:
+    def _load_rules_and_conflicts(self) -> None:
         """Load the conflicts and ignore rules, and reset the cursor if the patterns changed.
 
         With different patterns other paths are synced, so the server must list everything again.
