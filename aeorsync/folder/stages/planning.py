@@ -85,7 +85,7 @@ class _PlanBuilder:
         options, pending = self._options, self._verified.pending
         # Each path is removed from this copy once it is planned or postponed.
         local_changes = dict(self._verified.local.changes)
-        withheld_paths, growing = self._not_to_upload(local_changes)
+        withheld_paths, growing = self._find_withheld_and_growing(local_changes)
         policy = SyncPolicy(options.direction, options.delete_local, options.delete_remote)
         planner = Planner(policy, self._changes.conflicted, withheld_paths.keys() | growing)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
@@ -156,7 +156,7 @@ class _PlanBuilder:
     def _synced_state(self, path: str, change: LocalChange | None) -> SyncedState | None:
         return self._ledger.synced_state(path) if change is None else change.synced
 
-    def _not_to_upload(
+    def _find_withheld_and_growing(
         self, local_changes: dict[str, LocalChange]
     ) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths, and the paths in growing directories."""
