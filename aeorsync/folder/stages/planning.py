@@ -130,7 +130,7 @@ class _PlanBuilder:
         copies = {path: one.copy for path, one in local_changes.items() if one.copy is not None}
         for path, copy in copies.items():
             planner.add_changed_copy(local_changes.pop(path), copy)
-        self._add_gone_copies(planner, pending, copies)
+        self._add_deleted_copies(planner, pending, copies)
         # Local edits that the server has never seen count as if it had deleted the paths.
         lost = (report.unreported_edits & status.never_seen).difference(path for path, _ in pending)
         skipped: set[str] = set()
@@ -174,7 +174,7 @@ class _PlanBuilder:
         )
         return withheld_paths, growing
 
-    def _add_gone_copies(
+    def _add_deleted_copies(
         self, planner: Planner, pending: list[tuple[str, bytes]], known: Container[str]
     ) -> None:
         """Add the deleted conflict copies whose versions are now the visible ones.
