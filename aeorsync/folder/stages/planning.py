@@ -122,7 +122,7 @@ class _PlanBuilder:
         is_first_sync = self._ledger.is_empty()
         blocked = status.late | status.hidden
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
-        postponed = self._postpone_recognised(local_changes)
+        postponed = self._postpone_recovered_paths(local_changes)
         postponed |= read_files_changed_remotely(context, local_changes, pending) | status.current
         postponed |= deleted_directories.in_moved_stores(
             local_changes, (path for path, _ in pending)
@@ -191,7 +191,7 @@ class _PlanBuilder:
             if is_visible and not copy.is_provisional and self._context.root.fingerprint(at) is None:
                 planner.add_changed_copy(LocalChange(at, None, copy=copy), copy)
 
-    def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
+    def _postpone_recovered_paths(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._changes.remote.recovered_paths)
         self._context.remaining.retry_paths |= recognised
