@@ -102,7 +102,7 @@ class _PlanBuilder:
         self._pair.pending_paths -= skipped
         for path, change in local_changes.items():
             planner.add(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
-        plan = self._finish(planner)
+        plan = self._finalize_plan(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             not_uploaded = planner.skipped & withheld_paths.keys()
             withheld.report(self._context, (withheld_paths[path] for path in not_uploaded))
@@ -199,7 +199,7 @@ class _PlanBuilder:
             local_changes.pop(path, None)
         return recognised
 
-    def _finish(self, planner: Planner) -> Plan:
+    def _finalize_plan(self, planner: Planner) -> Plan:
         plan = planner.finish()
         if self._options.restore is not None:
             restoring.restrict(self._context, self._options.restore, plan)
