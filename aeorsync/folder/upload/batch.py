@@ -43,7 +43,7 @@ class CommitBatch(msgspec.Struct):
         """How many changes the commit has."""
         return len(self.deletes) + len(self.uploads)
 
-    def delete_at(self, path: str) -> DeleteRemote | None:
+    def find_delete(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
         return next((delete for delete in self.deletes if delete.path == path), None)
 

@@ -333,7 +333,7 @@ class _Push:
             ]
             return msgspec.structs.replace(batch, uploads=uploads)
         self._handle_rejection(batch, path, error)
-        if batch.delete_at(path):
+        if batch.find_delete(path):
             self._needed |= ancestor_folders([path])
             left = self._without_needed(left)
         if self._refused < MAX_REFUSED:
@@ -479,7 +479,7 @@ class _Push:
 
     def _handle_rejection(self, batch: CommitBatch, path: str, error: AeorError) -> None:
         self._refused += 1
-        delete = batch.delete_at(path)
+        delete = batch.find_delete(path)
         self._context.remaining.has_remote_changes = True
         if delete and delete.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
