@@ -143,7 +143,7 @@ class LargeUpload:
             return False
         chunks = await bridge.run(read_chunks, self.context.root, self.step, some)
         chunks = await self._recipes.send([self.step], chunks)
-        await self._send(chunks, self.size - self.bytes_done)
+        await self._send_chunks(chunks, self.size - self.bytes_done)
         self.bytes_done += sum(chunk_range.size for chunk_range in some)
         return True
 
@@ -153,7 +153,7 @@ class LargeUpload:
     async def close(self) -> None:
         """Do nothing: no file is held open."""
 
-    async def _send(self, chunks: list[Chunk], coming: int) -> None:
+    async def _send_chunks(self, chunks: list[Chunk], coming: int) -> None:
         """Send chunks, and make them durable once `MAX_UNSYNCED_BYTES` have accumulated.
 
         See `client.SyncCalls.send_chunks` for ``coming``.
@@ -217,7 +217,7 @@ class NewUpload(LargeUpload):
             coming = self.size - before if len(some) == len(window) else 0
             window.clear()
             if some:
-                await self._send(
+                await self._send_chunks(
                     await bridge.run(lambda: list(starmap(compress_chunk, some))), coming
                 )
         self.bytes_done += size
