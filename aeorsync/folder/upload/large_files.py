@@ -138,7 +138,7 @@ class LargeUpload:
         async with self._lock:
             if self._missing is None:
                 self._missing = await self._find_missing_chunks()
-            some = self._next(self._missing)
+            some = self._pop_next_ranges(self._missing)
         if not some:
             return False
         chunks = await bridge.run(read_chunks, self.context.root, self.step, some)
@@ -182,7 +182,7 @@ class LargeUpload:
         self.bytes_done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing
 
-    def _next(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
+    def _pop_next_ranges(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
         some: list[ChunkRange] = []
         size = 0
         while missing and size < self.context.request_sizer.request_bytes:
