@@ -198,7 +198,7 @@ class NewUpload(LargeUpload):
         super().__init__(context, step)
         self._handle = -1
         self._may_grow = False
-        self._cutting: FileChunker | None = None
+        self._chunker: FileChunker | None = None
         self._chunks: Iterator[HashedChunk] = iter(())
         self._seen_ids: set[bytes] = set()
         self._cut: list[bytes] = []
@@ -225,8 +225,8 @@ class NewUpload(LargeUpload):
 
     async def finish(self) -> None:
         """Raise `StaleError` unless the file still holds what was read, or begins with it."""
-        if self._cutting is not None:
-            content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
+        if self._chunker is not None:
+            content = Content(self._chunker.hash, self._chunker.size, b"".join(self._cut))
             with translate_disk_errors(self.path):
                 fingerprint, may_grow = self.step.fingerprint, self._may_grow
                 await bridge.run(
@@ -243,12 +243,12 @@ class NewUpload(LargeUpload):
 
     def _read_next_chunks(self) -> dict[bytes, memoryview | bytes]:
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""
-        if self._cutting is None:
+        if self._chunker is None:
             self._may_grow = self.context.keeps_changing(self.path)
             with self.context.root.open_parent(self.path) as (folder, name):
                 self._handle = folder.open_for_hashing(name)
-            self._cutting = FileChunker(self._handle, self.context.root.chunking, self.size)
-            self._chunks = self._cutting.chunks()
+            self._chunker = FileChunker(self._handle, self.context.root.chunking, self.size)
+            self._chunks = self._chunker.chunks()
         found: dict[bytes, memoryview | bytes] = {}
         stop = self._read + self.context.request_sizer.request_bytes
         with translate_disk_errors(self.path):
