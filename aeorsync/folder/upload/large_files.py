@@ -201,7 +201,7 @@ class NewUpload(LargeUpload):
         self._chunker: FileChunker | None = None
         self._chunks: Iterator[HashedChunk] = iter(())
         self._seen_ids: set[bytes] = set()
-        self._cut: list[bytes] = []
+        self._chunk_references: list[bytes] = []
         self._read = 0
 
     async def transfer_piece(self) -> bool:
@@ -226,7 +226,7 @@ class NewUpload(LargeUpload):
     async def finish(self) -> None:
         """Raise `StaleError` unless the file still holds what was read, or begins with it."""
         if self._chunker is not None:
-            content = Content(self._chunker.hash, self._chunker.size, b"".join(self._cut))
+            content = Content(self._chunker.hash, self._chunker.size, b"".join(self._chunk_references))
             with translate_disk_errors(self.path):
                 fingerprint, may_grow = self.step.fingerprint, self._may_grow
                 await bridge.run(
@@ -258,7 +258,7 @@ class NewUpload(LargeUpload):
                     "it changed while it was being uploaded; it will be checked again"
                 )
             for chunk, size, view in self._chunks:
-                self._cut.append(CHUNK_REFERENCE.pack(chunk, size))
+                self._chunk_references.append(CHUNK_REFERENCE.pack(chunk, size))
                 self._read += size
                 if chunk not in self._seen_ids:
                     self._seen_ids.add(chunk)
