@@ -202,14 +202,14 @@ class NewUpload(LargeUpload):
         self._chunks: Iterator[HashedChunk] = iter(())
         self._seen_ids: set[bytes] = set()
         self._chunk_references: list[bytes] = []
-        self._read = 0
+        self._bytes_read = 0
 
     async def transfer_piece(self) -> bool:
         """Read the next piece, and send what the server lacks of it; return False at the end."""
         async with self._lock:
-            before = self._read
+            before = self._bytes_read
             window = await bridge.run(self._read_next_chunks)
-            size = self._read - before
+            size = self._bytes_read - before
         if window:
             needed = await self.context.server.check(list(window))
             some = [(one, view) for one, view in window.items() if one in needed]
@@ -250,7 +250,7 @@ class NewUpload(LargeUpload):
             self._chunker = FileChunker(self._handle, self.context.root.chunking, self.size)
             self._chunks = self._chunker.chunks()
         found: dict[bytes, memoryview | bytes] = {}
-        stop = self._read + self.context.request_sizer.request_bytes
+        stop = self._bytes_read + self.context.request_sizer.request_bytes
         with translate_disk_errors(self.path):
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self.size:
@@ -259,11 +259,11 @@ class NewUpload(LargeUpload):
                 )
             for chunk, size, view in self._chunks:
                 self._chunk_references.append(CHUNK_REFERENCE.pack(chunk, size))
-                self._read += size
+                self._bytes_read += size
                 if chunk not in self._seen_ids:
                     self._seen_ids.add(chunk)
                     found[chunk] = view
-                if self._read >= stop:
+                if self._bytes_read >= stop:
                     break
         return found
 
