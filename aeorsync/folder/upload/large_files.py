@@ -278,7 +278,7 @@ class LargeUploads:
 
     def __init__(self, context: PassContext, progress: ProgressCounter) -> None:
         self.completed: dict[str, LargeUpload] = {}
-        self.untouched: dict[str, SyncedState | None] = {}
+        self.unchanged: dict[str, SyncedState | None] = {}
         self._context = context
         self._progress = progress
 
@@ -300,7 +300,7 @@ class LargeUploads:
         is_same = was and content and content.hash == was.content and not step.has_new_mode
         if was and is_same and is_untouched(was, fingerprint):
             # Only the fingerprint changed, as after the disk was remounted.
-            self.untouched[step.path] = replace(was, fingerprint=fingerprint)
+            self.unchanged[step.path] = replace(was, fingerprint=fingerprint)
             return None
         self.completed[step.path] = done
         if fingerprint != step.fingerprint:

@@ -164,8 +164,8 @@ class _Push:
             await self._wait_until_recorded()
             if self._denied:
                 await bridge.run(self._undo_local_deletions, self._denied)
-            if self._large.untouched:
-                await bridge.run(self._context.record_scanned_as_synced, self._large.untouched)
+            if self._large.unchanged:
+                await bridge.run(self._context.record_scanned_as_synced, self._large.unchanged)
 
     def _batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
