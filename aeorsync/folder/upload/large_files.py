@@ -308,7 +308,7 @@ class LargeUploads:
             self._context.remaining.retry_paths.add(step.path)
         return step._replace(fingerprint=fingerprint).with_content(content)
 
-    def put_back(self, paths: Iterable[str]) -> None:
+    def requeue_uncommitted(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
         for path in self.completed.keys() & set(paths):
             self._context.transfers.uploads.requeue_finished(self.completed[path])

@@ -157,7 +157,7 @@ class _Push:
             # This applies to every path, but downloads still work.
             self._refuse_rest(error)
         except AeorError:
-            self._large.put_back(self._large.completed.keys() - self._context.stats.synced_paths)
+            self._large.requeue_uncommitted(self._large.completed.keys() - self._context.stats.synced_paths)
             raise
         finally:
             await end(ahead)
@@ -182,7 +182,7 @@ class _Push:
     def _refuse_rest(self, error: ReadOnlyError) -> None:
         """Report all unsent paths, because the server is read-only."""
         left = self._paths - self._context.stats.synced_paths
-        self._large.put_back(left)
+        self._large.requeue_uncommitted(left)
         for path in sorted(left):
             report_rejected(self._context, path, error)
 
@@ -202,7 +202,7 @@ class _Push:
                 if upload.path in batch.moves:
                     left.append(batch.moves[upload.path])
             left += [delete.path for delete in batch.deletes]
-        self._large.put_back(left)
+        self._large.requeue_uncommitted(left)
 
     def _read_ledger(self) -> None:
         self._cursor = self._known_cursor()
