@@ -292,7 +292,7 @@ class LargeUploads:
 
     def collect_or_start(self, step: Upload) -> Upload | None:
         """Return the step to commit if its transfer is done. Otherwise start the transfer."""
-        done = self._claim(step)
+        done = self._claim_or_start(step)
         if done is None:
             return None
         self._context.stats.bytes_sent += done.context.stats.bytes_sent
@@ -313,7 +313,7 @@ class LargeUploads:
         for path in self.completed.keys() & set(paths):
             self._context.transfers.uploads.requeue_finished(self.completed[path])
 
-    def _claim(self, step: Upload) -> LargeUpload | None:
+    def _claim_or_start(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""
         context, queue = self._context, self._context.transfers.uploads
         try:
