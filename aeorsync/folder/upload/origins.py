@@ -47,7 +47,7 @@ class Origins:
         self._ids = ids  # of the replaced directories, to be stored once the server knows
 
     @classmethod
-    def none(cls) -> "Origins":
+    def empty(cls) -> "Origins":
         """Return an empty set of origins."""
         return cls({}, {})
 
@@ -76,7 +76,7 @@ class Origins:
 def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
-        return Origins.none()  # origins would reveal plaintext names to the node
+        return Origins.empty()  # origins would reveal plaintext names to the node
     files = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {

@@ -131,7 +131,7 @@ class _Push:
         self._large = LargeUploads(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
-        self._origins = Origins.none()
+        self._origins = Origins.empty()
 
     async def run(self) -> None:
         await bridge.run(self._read_ledger)
