@@ -66,7 +66,7 @@ class Origins:
             found.append(CommitOrigin(path=scope.absolute(path), source=was_at, base=base))
         return found
 
-    def confirm(self, paths: Collection[str]) -> dict[str, int]:
+    def mark_committed(self, paths: Collection[str]) -> dict[str, int]:
         """Forget origins that were committed; return the directory ids to store for them."""
         for path in paths:
             del self._sources[path]

@@ -306,7 +306,7 @@ class _Push:
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
                 await self._wait_until_recorded()
-                if ids := self._origins.confirm(stated):
+                if ids := self._origins.mark_committed(stated):
                     await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
                 recording = self._record(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
