@@ -112,7 +112,7 @@ class _Push:
     def __init__(self, context: PassContext, plan: Plan) -> None:
         self._context = context
         self._plan = plan
-        self._refused = 0
+        self._rejection_count = 0
         self._denied: set[str] = set()  # paths this client may not delete
         self._needed: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
@@ -146,7 +146,7 @@ class _Push:
                 ahead.popleft()
                 self._begun.popleft()
                 self._read_ahead(ahead, batches)
-                if self._refused < MAX_REFUSED:
+                if self._rejection_count < MAX_REFUSED:
                     await self._commit(batch, chunks)
                 else:
                     self._report_unsent(batch)
@@ -336,7 +336,7 @@ class _Push:
         if batch.find_delete(path):
             self._needed |= ancestor_folders([path])
             left = self._without_needed(left)
-        if self._refused < MAX_REFUSED:
+        if self._rejection_count < MAX_REFUSED:
             return left
         self._report_unsent(left)
         return CommitBatch()
@@ -478,7 +478,7 @@ class _Push:
             ledger.journal.cursor = None
 
     def _handle_rejection(self, batch: CommitBatch, path: str, error: AeorError) -> None:
-        self._refused += 1
+        self._rejection_count += 1
         delete = batch.find_delete(path)
         self._context.remaining.has_remote_changes = True
         if delete and delete.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
