@@ -114,7 +114,7 @@ class _Push:
         self._plan = plan
         self._rejection_count = 0
         self._denied: set[str] = set()  # paths this client may not delete
-        self._needed: set[str] = set()
+        self._non_empty_folders: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
         self._paths = {upload.path for upload in plan.uploads} | {
             delete.path for delete in plan.remote_deletes
@@ -334,7 +334,7 @@ class _Push:
             return msgspec.structs.replace(batch, uploads=uploads)
         self._handle_rejection(batch, path, error)
         if batch.find_delete(path):
-            self._needed |= ancestor_folders([path])
+            self._non_empty_folders |= ancestor_folders([path])
             left = self._without_needed(left)
         if self._rejection_count < MAX_REFUSED:
             return left
@@ -347,7 +347,7 @@ class _Push:
         Without the directory's synced state, a later scan would not detect that it is missing
         locally.
         """
-        needed = self._needed.intersection(delete.path for delete in batch.deletes)
+        needed = self._non_empty_folders.intersection(delete.path for delete in batch.deletes)
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: CommitBatch, error: FullError) -> CommitBatch:
