@@ -124,7 +124,7 @@ class _Push:
         self._progress = ProgressCounter(
             Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
         )
-        self._whole: set[str] = set()
+        self._resend_whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
         self._begun: deque[CommitBatch] = deque()
@@ -279,7 +279,7 @@ class _Push:
             rows = sent_changes(batch)
             self._context.urgent_changes.own_paths.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
-            whole = [upload for upload in batch.uploads if upload.path in self._whole]
+            whole = [upload for upload in batch.uploads if upload.path in self._resend_whole]
             stated = self._origins.paths_for_commit(
                 [row.path for row in rows], (g.path for g in batch.uploads)
             )
@@ -423,8 +423,8 @@ class _Push:
         upload = next((upload for upload in batch.uploads if upload.path == path), None)
         if not isinstance(error, BadRequestError) or upload is None or upload.content is None:
             return False
-        is_new = path not in self._whole
-        self._whole.add(path)
+        is_new = path not in self._resend_whole
+        self._resend_whole.add(path)
         return is_new
 
     def _update_cursor(self, reply: CommitReply) -> None:
