@@ -126,7 +126,7 @@ class _Push:
         )
         self._resend_whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
-        self._reads = asyncio.Lock()
+        self._read_lock = asyncio.Lock()
         self._begun: deque[CommitBatch] = deque()
         self._large = LargeUploads(context, self._progress)
         self._cursor: str | None = None
@@ -226,7 +226,7 @@ class _Push:
         ]
         results = ReadResults()
         # Threads that read small files only contend with each other, so let one read at a time.
-        read_lock = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
+        read_lock = self._read_lock if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
             async with read_lock:
                 results, keys = await bridge.run(self._read, unread)
