@@ -127,7 +127,7 @@ class _Push:
         self._resend_whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._read_lock = asyncio.Lock()
-        self._begun: deque[CommitBatch] = deque()
+        self._started_batches: deque[CommitBatch] = deque()
         self._large = LargeUploads(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
@@ -144,7 +144,7 @@ class _Push:
                     return
                 batch, chunks = await ahead[0]
                 ahead.popleft()
-                self._begun.popleft()
+                self._started_batches.popleft()
                 self._read_ahead(ahead, batches)
                 if self._rejection_count < MAX_REFUSED:
                     await self._commit(batch, chunks)
@@ -190,13 +190,13 @@ class _Push:
         self, ahead: deque[asyncio.Task[_Ready]], batches: Iterator[CommitBatch]
     ) -> None:
         while len(ahead) < READ_AHEAD_BATCHES and (batch := next(batches, None)) is not None:
-            self._begun.append(batch)
+            self._started_batches.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
 
     def _defer_rest(self, batches: Iterator[CommitBatch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._context.remaining.deferred
-        for batch in (*self._begun, *batches):
+        for batch in (*self._started_batches, *batches):
             for upload in batch.uploads:
                 left.append(upload.path)
                 if upload.path in batch.moves:
