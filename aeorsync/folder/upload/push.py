@@ -135,7 +135,7 @@ class _Push:
 
     async def run(self) -> None:
         await bridge.run(self._read_ledger)
-        batches = self._batches()
+        batches = self._split_into_batches()
         ahead: deque[asyncio.Task[_Ready]] = deque()
         try:
             while True:
@@ -167,7 +167,7 @@ class _Push:
             if self._large.unchanged:
                 await bridge.run(self._context.record_scanned_as_synced, self._large.unchanged)
 
-    def _batches(self) -> Iterator[CommitBatch]:
+    def _split_into_batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
         batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
         for change in _group_changes(self._plan, self._moves, self._large):
