@@ -155,7 +155,7 @@ class _Push:
                     return
         except ReadOnlyError as error:
             # This applies to every path, but downloads still work.
-            self._refuse_rest(error)
+            self._report_read_only(error)
         except AeorError:
             self._large.requeue_uncommitted(self._large.completed.keys() - self._context.stats.synced_paths)
             raise
@@ -179,7 +179,7 @@ class _Push:
         if batch.count:
             yield batch
 
-    def _refuse_rest(self, error: ReadOnlyError) -> None:
+    def _report_read_only(self, error: ReadOnlyError) -> None:
         """Report all unsent paths, because the server is read-only."""
         left = self._paths - self._context.stats.synced_paths
         self._large.requeue_uncommitted(left)
