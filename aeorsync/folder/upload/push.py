@@ -134,7 +134,7 @@ class _Push:
         self._origins = Origins.empty()
 
     async def run(self) -> None:
-        await bridge.run(self._read_ledger)
+        await bridge.run(self._load_cursor_and_origins)
         batches = self._split_into_batches()
         ahead: deque[asyncio.Task[_Ready]] = deque()
         try:
@@ -204,7 +204,7 @@ class _Push:
             left += [delete.path for delete in batch.deletes]
         self._large.requeue_uncommitted(left)
 
-    def _read_ledger(self) -> None:
+    def _load_cursor_and_origins(self) -> None:
         self._cursor = self._known_cursor()
         self._origins = find_origins(self._context.root, self._context.ledger, self._plan)
 
