@@ -191,7 +191,7 @@ class _Push:
     ) -> None:
         while len(ahead) < READ_AHEAD_BATCHES and (batch := next(batches, None)) is not None:
             self._started_batches.append(batch)
-            ahead.append(asyncio.create_task(self._prepare(batch)))
+            ahead.append(asyncio.create_task(self._prepare_batch(batch)))
 
     def _defer_rest(self, batches: Iterator[CommitBatch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
@@ -220,7 +220,7 @@ class _Push:
 
     # Reading
 
-    async def _prepare(self, batch: CommitBatch) -> _Ready:
+    async def _prepare_batch(self, batch: CommitBatch) -> _Ready:
         unread = [
             upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
         ]
