@@ -229,7 +229,7 @@ class _Push:
         read_lock = self._read_lock if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
             async with read_lock:
-                results, keys = await bridge.run(self._read, unread)
+                results, keys = await bridge.run(self._read_and_detect_keys, unread)
             self._modes |= results.modes
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
@@ -256,7 +256,7 @@ class _Push:
             chunks = await RecipeSender(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
-    def _read(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
+    def _read_and_detect_keys(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
         results = read_files(
             self._context.root, {upload.path: upload.fingerprint for upload in unread}
