@@ -233,7 +233,7 @@ class _Push:
             self._modes |= results.modes
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
-            batch = self._without(batch, results.failed).with_contents(results.contents)
+            batch = self._without_failed(batch, results.failed).with_contents(results.contents)
         files = [upload for upload in batch.uploads if upload.content is not None]
         if not files:
             return batch, []
@@ -254,7 +254,7 @@ class _Push:
             )
         if batch.size > MAX_UNCHECKED_BYTES and any(upload.synced for upload in files):
             chunks = await RecipeSender(self._context).send(files, chunks)
-        return self._without(batch, failed), chunks
+        return self._without_failed(batch, failed), chunks
 
     def _read_and_detect_keys(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
@@ -263,7 +263,7 @@ class _Push:
         )
         return results, exclusions.exclude_key_files(self._context.ledger, results.data)
 
-    def _without(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
+    def _without_failed(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
         for path, error in failed.items():
             if isinstance(error, StaleError):
                 self._retry_later(batch, path)
@@ -383,7 +383,7 @@ class _Push:
             )
             for one in batch.uploads
         ]
-        return self._without(msgspec.structs.replace(batch, uploads=uploads), gone), modes
+        return self._without_failed(msgspec.structs.replace(batch, uploads=uploads), gone), modes
 
     def _find_replaced_paths(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
