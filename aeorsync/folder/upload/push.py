@@ -299,7 +299,7 @@ class _Push:
                 if isinstance(error, FullError):
                     batch, chunks = self._without_files(batch, error), []
                 else:
-                    batch = self._without_refused(batch, error)
+                    batch = self._without_rejected(batch, error)
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
                 self._context.request_sizer.record_request(size, began)
@@ -312,7 +312,7 @@ class _Push:
                 self._recording = asyncio.create_task(recording)
                 return
 
-    def _without_refused(self, batch: CommitBatch, error: AeorError) -> CommitBatch:
+    def _without_rejected(self, batch: CommitBatch, error: AeorError) -> CommitBatch:
         """Report the path that the server refused, and return the rest; raise if none is named."""
         named = None if isinstance(error, ReadOnlyError) else error.path
         path = None if named is None else self._context.scope.relative(named)
