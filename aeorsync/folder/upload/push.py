@@ -274,7 +274,7 @@ class _Push:
     # Committing
 
     async def _commit(self, batch: CommitBatch, chunks: list[Chunk]) -> None:
-        batch, modes = await self._with_modes(self._without_needed(batch))
+        batch, modes = await self._with_modes(self._without_non_empty_folders(batch))
         while batch.count:
             rows = sent_changes(batch)
             self._context.urgent_changes.own_paths.update(row.path for row in rows)
@@ -335,13 +335,13 @@ class _Push:
         self._handle_rejection(batch, path, error)
         if batch.find_delete(path):
             self._non_empty_folders |= ancestor_folders([path])
-            left = self._without_needed(left)
+            left = self._without_non_empty_folders(left)
         if self._rejection_count < MAX_REFUSED:
             return left
         self._report_unsent(left)
         return CommitBatch()
 
-    def _without_needed(self, batch: CommitBatch) -> CommitBatch:
+    def _without_non_empty_folders(self, batch: CommitBatch) -> CommitBatch:
         """Omit the deletion of directories whose contents the server did not delete.
 
         Without the directory's synced state, a later scan would not detect that it is missing
