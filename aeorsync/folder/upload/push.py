@@ -297,7 +297,7 @@ class _Push:
                     raise  # it may have succeeded; the next pass checks the log
                 await bridge.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
                 if isinstance(error, FullError):
-                    batch, chunks = self._without_files(batch, error), []
+                    batch, chunks = self._without_new_content(batch, error), []
                 else:
                     batch = self._without_rejected(batch, error)
             else:
@@ -350,7 +350,7 @@ class _Push:
         needed = self._non_empty_folders.intersection(delete.path for delete in batch.deletes)
         return batch.without(*needed) if needed else batch
 
-    def _without_files(self, batch: CommitBatch, error: FullError) -> CommitBatch:
+    def _without_new_content(self, batch: CommitBatch, error: FullError) -> CommitBatch:
         """Report the files that the server has no space for, and return the other changes."""
         files = (upload.path for upload in batch.uploads if upload.content is not None)
         paths = [path for path in files if path not in batch.moves]
