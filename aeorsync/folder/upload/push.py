@@ -308,7 +308,7 @@ class _Push:
                 await self._wait_until_recorded()
                 if ids := self._origins.mark_committed(stated):
                     await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
-                recording = self._record(batch, op, rows, reply, self._cursor)
+                recording = self._record_and_report(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
 
@@ -396,7 +396,7 @@ class _Push:
             )
         }
 
-    async def _record(
+    async def _record_and_report(
         self,
         batch: CommitBatch,
         op: str,
