@@ -49,7 +49,7 @@ class ProgressMeter:
         """
         self._traffic = traffic
         self._report = report
-        self._reasons = queued_paths
+        self._queued_paths = queued_paths
         self._written = paths_being_written
         self._reported, self._reported_at = Waiting(), 0.0
         self._began: float | None = None
@@ -116,7 +116,7 @@ class ProgressMeter:
         ]
         late += [Late(path, DelayReason.WRITING) for path in self._written()]
         late.sort(key=lambda one: one.done - one.size)
-        waiting = len(self._reasons) + len(late)
+        waiting = len(self._queued_paths) + len(late)
         now = asyncio.get_running_loop().time()
         is_long = self._began is not None and now - self._began >= _MIN_REPORTED_PASS_S
         waiting += max(sum(self._left.values()), int(is_long and not self._has_failed))
