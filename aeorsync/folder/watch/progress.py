@@ -50,7 +50,7 @@ class ProgressMeter:
         self._traffic = traffic
         self._report = report
         self._queued_paths = queued_paths
-        self._written = paths_being_written
+        self._paths_being_written = paths_being_written
         self._reported, self._reported_at = Waiting(), 0.0
         self._began: float | None = None
         self._left: dict[Phase, int] = {}
@@ -114,7 +114,7 @@ class ProgressMeter:
             for phase, queue in self._queues()
             for one in queue
         ]
-        late += [Late(path, DelayReason.WRITING) for path in self._written()]
+        late += [Late(path, DelayReason.WRITING) for path in self._paths_being_written()]
         late.sort(key=lambda one: one.done - one.size)
         waiting = len(self._queued_paths) + len(late)
         now = asyncio.get_running_loop().time()
