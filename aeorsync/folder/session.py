@@ -294,7 +294,7 @@ class FolderSync:
                         raise
                     seconds = retry.failed(error, is_listening=True)
                     triggers.pass_failed(scan_scope)
-                    meter.failed()
+                    meter.record_failure()
                     await retry.wait(seconds, partial(_wait_for_remote_change, triggers))
                 scan_scope = await self._wait_for_trigger(triggers)
 

@@ -56,7 +56,7 @@ class ProgressMeter:
         self._left: dict[Phase, int] = {}
         self._has_failed = False
 
-    def failed(self) -> None:
+    def record_failure(self) -> None:
         """Record that a pass has failed: waiting for the server is not a path that differs."""
         self._began, self._has_failed = None, True
 
