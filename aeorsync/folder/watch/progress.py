@@ -79,13 +79,13 @@ class ProgressMeter:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Report]:
         """Report outstanding work during the block. Yields the callback for pass events."""
-        task = asyncio.create_task(self._run())
+        task = asyncio.create_task(self._report_periodically())
         try:
             yield self.on_event
         finally:
             await end([task])
 
-    async def _run(self) -> None:
+    async def _report_periodically(self) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
             for phase, queue in self._queues():
