@@ -98,7 +98,7 @@ class ProgressMeter:
             self._report_waiting()
 
     def _report_waiting(self) -> None:
-        now, loop = self._count(), asyncio.get_running_loop()
+        now, loop = self._count_outstanding(), asyncio.get_running_loop()
         if self._began is not None and not now.paths:
             # The pass is processing these paths, so they are not done until it ends.
             return
@@ -108,7 +108,7 @@ class ProgressMeter:
             self._reported, self._reported_at = now, loop.time()
             self._report(now)
 
-    def _count(self) -> Waiting:
+    def _count_outstanding(self) -> Waiting:
         late = [
             Late(one.path, _DELAYS[phase], one.bytes_done, one.size)
             for phase, queue in self._queues()
