@@ -92,7 +92,7 @@ class Watcher:
         """Take over the status note, now that this process has locked the folder."""
         await bridge.run(self._refuse_forgotten)
         await bridge.run(self._take_over_note)
-        self.retry.opened()
+        self.retry.record_opened()
 
     async def pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""

@@ -103,7 +103,7 @@ class Retry:
         self._recovered_at = math.inf
         self._opened_at: float | None = None
 
-    def opened(self) -> None:
+    def record_opened(self) -> None:
         """Record that this attempt has opened the folder, and will scan all of it."""
         self._opened_at = _now()
 

@@ -55,6 +55,6 @@ def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[
 def test_a_large_folder_whose_passes_fail_is_not_scanned_all_the_time(clock: list[float]) -> None:
     policy = Retry(discard_event)
     policy.failed(DeniedError("no rights"))
-    policy.opened()
+    policy.record_opened()
     clock[0] += 4
     assert policy.failed(DeniedError("no rights")) == 40
