@@ -292,7 +292,7 @@ class FolderSync:
                 except AeorError as error:
                     if not keeps_folder_open(error):
                         raise
-                    seconds = retry.failed(error, is_listening=True)
+                    seconds = retry.record_failure(error, is_listening=True)
                     triggers.pass_failed(scan_scope)
                     meter.record_failure()
                     await retry.wait(seconds, partial(_wait_for_remote_change, triggers))

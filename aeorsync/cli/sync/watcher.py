@@ -116,7 +116,7 @@ class Watcher:
                     continue
                 if is_permanent(error, self._status.record):
                     raise
-                seconds = self.retry.failed(error)
+                seconds = self.retry.record_failure(error)
                 with suppress(OSError):  # the missing heartbeat shows that the note is not current
                     await bridge.run(self._publish)
                 await self.retry.wait(seconds, self._until_user_acts)

@@ -107,7 +107,7 @@ class Retry:
         """Record that this attempt has opened the folder, and will scan all of it."""
         self._opened_at = _now()
 
-    def failed(self, error: Exception, *, is_listening: bool = False) -> float:
+    def record_failure(self, error: Exception, *, is_listening: bool = False) -> float:
         """Count a failed attempt; return the seconds to wait before the next one.
 
         A caller that ``is_listening`` to the server's events notices its return without attempts.

@@ -20,9 +20,9 @@ def test_each_change_of_cause_is_reported_and_no_repetition() -> None:
     reported: list[Event] = []
     policy = Retry(reported.append)
     for seconds in (30, 29, 7):
-        policy.failed(RateLimitedError(f"try again in {seconds} seconds", seconds))
+        policy.record_failure(RateLimitedError(f"try again in {seconds} seconds", seconds))
     for _ in range(3):
-        policy.failed(RootGoneError("the folder is gone"))
+        policy.record_failure(RootGoneError("the folder is gone"))
     policy.succeeded()
     policy.succeeded()
     assert [type(event) for event in reported] == [Offline, Blocked, Resumed]
@@ -36,7 +36,7 @@ def test_the_backoff_grows_to_a_maximum_that_is_short_for_local_causes(
     error: Exception, maximum: float
 ) -> None:
     policy = Retry(discard_event)
-    pauses = [policy.failed(error) for _ in range(20)]
+    pauses = [policy.record_failure(error) for _ in range(20)]
     assert pauses[0] <= 0.5
     assert maximum / 2 <= pauses[-1] <= maximum
 
@@ -44,17 +44,17 @@ def test_the_backoff_grows_to_a_maximum_that_is_short_for_local_causes(
 def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[float]) -> None:
     policy = Retry(discard_event)
     for _ in range(10):
-        policy.failed(ValueError("bug"))
+        policy.record_failure(ValueError("bug"))
         policy.succeeded()
-    assert policy.failed(ValueError("bug")) >= 30
+    assert policy.record_failure(ValueError("bug")) >= 30
     policy.succeeded()
     clock[0] += 60
-    assert policy.failed(ValueError("bug")) <= 0.5
+    assert policy.record_failure(ValueError("bug")) <= 0.5
 
 
 def test_a_large_folder_whose_passes_fail_is_not_scanned_all_the_time(clock: list[float]) -> None:
     policy = Retry(discard_event)
-    policy.failed(DeniedError("no rights"))
+    policy.record_failure(DeniedError("no rights"))
     policy.record_opened()
     clock[0] += 4
-    assert policy.failed(DeniedError("no rights")) == 40
+    assert policy.record_failure(DeniedError("no rights")) == 40
