@@ -273,7 +273,7 @@ class FolderSync:
                 metered(event)
                 # A long pass counts as a recovery as soon as it transfers its first file.
                 if isinstance(event, PassEnded | Uploaded | Downloaded):
-                    retry.succeeded()
+                    retry.record_success()
 
             scan_scope = ScanScope()
             while True:

@@ -134,7 +134,7 @@ class Retry:
             self._report(failure)
         return seconds
 
-    def succeeded(self) -> None:
+    def record_success(self) -> None:
         """Record that syncing works."""
         if self.failure is not None:
             event = Online() if isinstance(self.failure, Offline) else Resumed()

@@ -23,8 +23,8 @@ def test_each_change_of_cause_is_reported_and_no_repetition() -> None:
         policy.record_failure(RateLimitedError(f"try again in {seconds} seconds", seconds))
     for _ in range(3):
         policy.record_failure(RootGoneError("the folder is gone"))
-    policy.succeeded()
-    policy.succeeded()
+    policy.record_success()
+    policy.record_success()
     assert [type(event) for event in reported] == [Offline, Blocked, Resumed]
 
 
@@ -45,9 +45,9 @@ def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[
     policy = Retry(discard_event)
     for _ in range(10):
         policy.record_failure(ValueError("bug"))
-        policy.succeeded()
+        policy.record_success()
     assert policy.record_failure(ValueError("bug")) >= 30
-    policy.succeeded()
+    policy.record_success()
     clock[0] += 60
     assert policy.record_failure(ValueError("bug")) <= 0.5
 
