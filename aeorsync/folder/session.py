@@ -302,7 +302,7 @@ class FolderSync:
         self, triggers: PassTriggers, scan_scope: ScanScope, report: Report
     ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
-        run = _SyncRun(self._clock.monotonic(), triggers.urgency)
+        run = _SyncRun(self._clock.monotonic(), triggers.urgent_changes)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".
@@ -519,7 +519,7 @@ class _SyncRun(msgspec.Struct):
 
 async def _wait_for_remote_change(triggers: PassTriggers) -> None:
     """Wait until the server reports a change."""
-    while not (triggers.has_remote_changes and triggers.urgency.is_set):
+    while not (triggers.has_remote_changes and triggers.urgent_changes.is_set):
         triggers.wakeup.clear()
         await triggers.wakeup.wait()
 

@@ -84,7 +84,7 @@ class PassTriggers:
 
     def __init__(self, wakeup: asyncio.Event | None = None) -> None:
         self.wakeup = asyncio.Event() if wakeup is None else wakeup
-        self.urgency = UrgentChanges()
+        self.urgent_changes = UrgentChanges()
         self._is_full = False
         self._paths: dict[str, None] = {}
         """Paths that changed here, the latest last."""
@@ -122,7 +122,7 @@ class PassTriggers:
         else:
             some = list(paths)
             self._add(some)
-            self.urgency.register_changes(some)
+            self.urgent_changes.register_changes(some)
         self.wakeup.set()
 
     def add_remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
@@ -131,14 +131,14 @@ class PassTriggers:
             self._event_root_hash = root_hash
         else:
             self._has_remote_changes = True
-        self.urgency.register_changes(paths)
+        self.urgent_changes.register_changes(paths)
         self.wakeup.set()
 
     def pass_failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
         # The server may have applied a commit whose response was lost.
         self._has_failed = self._has_remote_changes = True
-        self.urgency.is_set = False
+        self.urgent_changes.is_set = False
         if scan_scope.paths is None:
             self._is_full = True
         else:
@@ -209,7 +209,7 @@ class PassTriggers:
             is_retry, self._is_full = True, self._is_late
             self._add(self._refused)
         self._has_failed = False
-        self.urgency.reset()
+        self.urgent_changes.reset()
         if self._is_full:
             self._is_full = False
             # Keep `_paths`: only a pass that is given them reads files with unchanged times.
