@@ -89,7 +89,7 @@ class PassTriggers:
         self._paths: dict[str, None] = {}
         """Paths that changed here, the latest last."""
         self._deferred: deque[str] = deque()
-        self._later: dict[str, float] = {}
+        self._recheck_times: dict[str, float] = {}
         """When to look again at paths that keep changing."""
         self._has_failed = False
         self._has_remote_changes = False
@@ -108,7 +108,7 @@ class PassTriggers:
         The whole folder counts as one, unless it only waits because a pass has failed.
         """
         is_changed = self._is_full and not self._has_failed
-        return len(self._paths) + len(self._deferred) + len(self._later) + is_changed
+        return len(self._paths) + len(self._deferred) + len(self._recheck_times) + is_changed
 
     @property
     def has_remote_changes(self) -> bool:
@@ -155,11 +155,11 @@ class PassTriggers:
         self._pass_root_hash = remaining.root_hash
         self._is_full |= remaining.needs_full_pass
         for path in remaining.retry_paths:
-            self._later[path] = now + backoff(
+            self._recheck_times[path] = now + backoff(
                 tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1
             )
         for path, seconds in remaining.growing_directories.items():
-            self._later[path] = min(now + seconds, self._later.get(path, math.inf))
+            self._recheck_times[path] = min(now + seconds, self._recheck_times.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
@@ -189,9 +189,9 @@ class PassTriggers:
         Recent changes come first, then the paths that earlier passes deferred. ``has_finished_transfer``
         means that a large transfer has finished.
         """
-        due = [path for path, at in self._later.items() if at <= now]
+        due = [path for path, at in self._recheck_times.items() if at <= now]
         for path in due:
-            del self._later[path]
+            del self._recheck_times[path]
         self._add(due)
         is_early = now < self._echo_at
         has_remote_changes = self.has_remote_changes and not is_early
@@ -231,7 +231,7 @@ class PassTriggers:
 
     def next_at(self) -> float | None:
         """Return when the next pass is due without new triggers, or None for never."""
-        ends = [*self._later.values()]
+        ends = [*self._recheck_times.values()]
         ends += [self._echo_at] if self.has_remote_changes else []
         ends += [] if self._refused_at is None else [self._refused_at]
         return min(ends, default=None)
