@@ -95,7 +95,7 @@ class PassTriggers:
         self._has_remote_changes = False
         self._event_root_hash = self._pass_root_hash = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
-        self._echo_at = self._echo_end = 0.0
+        self._read_own_changes_at = self._echo_end = 0.0
         self._refused: set[str] = set()
         self._is_late = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
@@ -163,7 +163,7 @@ class PassTriggers:
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
-            self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
+            self._read_own_changes_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
     def schedule_retries(
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
@@ -193,7 +193,7 @@ class PassTriggers:
         for path in due:
             del self._recheck_times[path]
         self._add(due)
-        is_early = now < self._echo_at
+        is_early = now < self._read_own_changes_at
         has_remote_changes = self.has_remote_changes and not is_early
         is_retry = self._has_failed
         if not (
@@ -223,7 +223,7 @@ class PassTriggers:
                 reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry
             )
         if paths:
-            self._echo_at = min(now + _ECHO_S, self._echo_end)
+            self._read_own_changes_at = min(now + _ECHO_S, self._echo_end)
         else:
             count = min(len(self._deferred), SLICE)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
@@ -232,14 +232,14 @@ class PassTriggers:
     def next_at(self) -> float | None:
         """Return when the next pass is due without new triggers, or None for never."""
         ends = [*self._recheck_times.values()]
-        ends += [self._echo_at] if self.has_remote_changes else []
+        ends += [self._read_own_changes_at] if self.has_remote_changes else []
         ends += [] if self._refused_at is None else [self._refused_at]
         return min(ends, default=None)
 
     def _consume_remote_changes(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
         has_remote_changes = self.has_remote_changes
-        self._has_remote_changes, self._event_root_hash, self._echo_at = False, "", 0.0
+        self._has_remote_changes, self._event_root_hash, self._read_own_changes_at = False, "", 0.0
         return has_remote_changes
 
     def _add(self, paths: Iterable[str]) -> None:
