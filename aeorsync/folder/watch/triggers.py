@@ -95,7 +95,7 @@ class PassTriggers:
         self._has_remote_changes = False
         self._event_root_hash = self._pass_root_hash = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
-        self._read_own_changes_at = self._echo_end = 0.0
+        self._read_own_changes_at = self._read_own_changes_deadline = 0.0
         self._refused: set[str] = set()
         self._is_late = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
@@ -163,7 +163,7 @@ class PassTriggers:
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
-            self._read_own_changes_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
+            self._read_own_changes_at, self._read_own_changes_deadline = now + _ECHO_S, now + MAX_ECHO_S
 
     def schedule_retries(
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
@@ -223,7 +223,7 @@ class PassTriggers:
                 reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry
             )
         if paths:
-            self._read_own_changes_at = min(now + _ECHO_S, self._echo_end)
+            self._read_own_changes_at = min(now + _ECHO_S, self._read_own_changes_deadline)
         else:
             count = min(len(self._deferred), SLICE)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
