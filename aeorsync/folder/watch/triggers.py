@@ -96,7 +96,7 @@ class PassTriggers:
         self._event_root_hash = self._pass_root_hash = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
         self._read_own_changes_at = self._read_own_changes_deadline = 0.0
-        self._refused: set[str] = set()
+        self._problem_paths: set[str] = set()
         self._is_late = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
         self._refused_s = 0.0
@@ -174,8 +174,8 @@ class PassTriggers:
         was_retry = scan_scope.reason == "retry" or scan_scope.paths is None
         is_late = any(one.why is ProblemReason.UNHEARD for one in again)
         self._is_late = is_late or (self._is_late and not was_retry)
-        self._refused = paths if was_retry else self._refused | paths
-        if not self._refused:
+        self._problem_paths = paths if was_retry else self._problem_paths | paths
+        if not self._problem_paths:
             self._refused_s, self._refused_at = 0.0, None
         elif was_retry or self._refused_at is None:
             is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
@@ -207,7 +207,7 @@ class PassTriggers:
             if self._refused_at is None or now < self._refused_at:
                 return None
             is_retry, self._is_full = True, self._is_late
-            self._add(self._refused)
+            self._add(self._problem_paths)
         self._has_failed = False
         self.urgent_changes.reset()
         if self._is_full:
