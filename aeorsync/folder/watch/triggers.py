@@ -99,7 +99,7 @@ class PassTriggers:
         self._problem_paths: set[str] = set()
         self._is_late = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
-        self._refused_s = 0.0
+        self._problem_retry_s = 0.0
         self._refused_at: float | None = None
 
     def __len__(self) -> int:
@@ -176,12 +176,12 @@ class PassTriggers:
         self._is_late = is_late or (self._is_late and not was_retry)
         self._problem_paths = paths if was_retry else self._problem_paths | paths
         if not self._problem_paths:
-            self._refused_s, self._refused_at = 0.0, None
+            self._problem_retry_s, self._refused_at = 0.0, None
         elif was_retry or self._refused_at is None:
             is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
             maximum = _MAX_MISSING_S if is_missing else _MAX_REFUSED_S
-            self._refused_s = min(max(self._refused_s * 2, _REFUSED_S), maximum)
-            self._refused_at = now + self._refused_s
+            self._problem_retry_s = min(max(self._problem_retry_s * 2, _REFUSED_S), maximum)
+            self._refused_at = now + self._problem_retry_s
 
     def next(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
         """Remove and return the scope of the next pass, or None if no pass is due.
