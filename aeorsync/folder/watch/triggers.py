@@ -100,7 +100,7 @@ class PassTriggers:
         self._is_late = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
         self._problem_retry_s = 0.0
-        self._refused_at: float | None = None
+        self._problem_retry_at: float | None = None
 
     def __len__(self) -> int:
         """Return how many local paths are waiting to be scanned.
@@ -176,12 +176,12 @@ class PassTriggers:
         self._is_late = is_late or (self._is_late and not was_retry)
         self._problem_paths = paths if was_retry else self._problem_paths | paths
         if not self._problem_paths:
-            self._problem_retry_s, self._refused_at = 0.0, None
-        elif was_retry or self._refused_at is None:
+            self._problem_retry_s, self._problem_retry_at = 0.0, None
+        elif was_retry or self._problem_retry_at is None:
             is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
             maximum = _MAX_MISSING_S if is_missing else _MAX_REFUSED_S
             self._problem_retry_s = min(max(self._problem_retry_s * 2, _REFUSED_S), maximum)
-            self._refused_at = now + self._problem_retry_s
+            self._problem_retry_at = now + self._problem_retry_s
 
     def next(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
         """Remove and return the scope of the next pass, or None if no pass is due.
@@ -204,7 +204,7 @@ class PassTriggers:
             or self._deferred
             or has_finished_transfer
         ):
-            if self._refused_at is None or now < self._refused_at:
+            if self._problem_retry_at is None or now < self._problem_retry_at:
                 return None
             is_retry, self._is_full = True, self._is_late
             self._add(self._problem_paths)
@@ -233,7 +233,7 @@ class PassTriggers:
         """Return when the next pass is due without new triggers, or None for never."""
         ends = [*self._recheck_times.values()]
         ends += [self._read_own_changes_at] if self.has_remote_changes else []
-        ends += [] if self._refused_at is None else [self._refused_at]
+        ends += [] if self._problem_retry_at is None else [self._problem_retry_at]
         return min(ends, default=None)
 
     def _consume_remote_changes(self) -> bool:
