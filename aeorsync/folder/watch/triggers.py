@@ -97,7 +97,7 @@ class PassTriggers:
         """The `root_hash` of the server's last event, and that of the last pass."""
         self._read_own_changes_at = self._read_own_changes_deadline = 0.0
         self._problem_paths: set[str] = set()
-        self._is_late = False
+        self._is_server_lagging = False
         """Whether the server lags behind its cluster; the retry is then a full scan."""
         self._problem_retry_s = 0.0
         self._problem_retry_at: float | None = None
@@ -173,7 +173,7 @@ class PassTriggers:
         paths = {problem.path for problem in again}
         was_retry = scan_scope.reason == "retry" or scan_scope.paths is None
         is_late = any(one.why is ProblemReason.UNHEARD for one in again)
-        self._is_late = is_late or (self._is_late and not was_retry)
+        self._is_server_lagging = is_late or (self._is_server_lagging and not was_retry)
         self._problem_paths = paths if was_retry else self._problem_paths | paths
         if not self._problem_paths:
             self._problem_retry_s, self._problem_retry_at = 0.0, None
@@ -206,7 +206,7 @@ class PassTriggers:
         ):
             if self._problem_retry_at is None or now < self._problem_retry_at:
                 return None
-            is_retry, self._is_full = True, self._is_late
+            is_retry, self._is_full = True, self._is_server_lagging
             self._add(self._problem_paths)
         self._has_failed = False
         self.urgent_changes.reset()
