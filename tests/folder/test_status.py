@@ -128,7 +128,7 @@ def test_missing_content_is_requested_again_every_few_seconds() -> None:
         due = reasons.next_at()
         assert due is not None
         assert due - now <= 10
-        now, look = due, reasons.next(due)
+        now, look = due, reasons.pop_next_scope(due)
         assert (look.paths, look.all_pending) == ({"x"}, True)
 
 

@@ -184,7 +184,7 @@ async def test_idle_is_not_reported_while_a_pass_is_processing_paths() -> None:
     ).running() as report:
         reasons.add_local(["a", "b"])
         await until(lambda: heard)
-        assert reasons.next(0) is not None
+        assert reasons.pop_next_scope(0) is not None
         report(PassStarted("local", is_full=False))
         await asyncio.sleep(1.5 * EVERY_S)
         assert heard == [Waiting(2), PassStarted("local", is_full=False)]

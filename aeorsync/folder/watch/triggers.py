@@ -183,7 +183,7 @@ class PassTriggers:
             self._problem_retry_s = min(max(self._problem_retry_s * 2, _REFUSED_S), maximum)
             self._problem_retry_at = now + self._problem_retry_s
 
-    def next(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
+    def pop_next_scope(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
         """Remove and return the scope of the next pass, or None if no pass is due.
 
         Recent changes come first, then the paths that earlier passes deferred. ``has_finished_transfer``

@@ -12,10 +12,10 @@ SOME = frozenset({"x"})
 
 def test_a_local_change_is_scanned_once() -> None:
     reasons = PassTriggers()
-    assert (reasons.next(0), reasons.next_at()) == (None, None)
+    assert (reasons.pop_next_scope(0), reasons.next_at()) == (None, None)
     reasons.add_local(["x"])
-    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
-    assert reasons.next(0) is None
+    assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(0) is None
 
 
 def test_the_latest_changes_go_first() -> None:
@@ -23,19 +23,19 @@ def test_the_latest_changes_go_first() -> None:
     reasons.add_local(map(str, range(SLICE + 1)))
     reasons.add_local(["0"])
     latest = frozenset({"0", *map(str, range(2, SLICE + 1))})
-    assert reasons.next(0) == ScanScope("local", latest, remote=False)
-    assert reasons.next(0) == ScanScope("local", frozenset({"1"}), remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("local", latest, remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("local", frozenset({"1"}), remote=False)
 
 
 def test_a_notification_of_our_own_commit_triggers_no_pass() -> None:
     reasons = PassTriggers()
     reasons.add_local(["x"])
-    reasons.next(0)
+    reasons.pop_next_scope(0)
     reasons.add_remote(["x"], "ours")  # before the response was recorded
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_large=False)
-    assert reasons.next(0) is None
+    assert reasons.pop_next_scope(0) is None
     reasons.add_remote(["x"], "ours")  # or after that
-    assert reasons.next(0) is None
+    assert reasons.pop_next_scope(0) is None
 
 
 @pytest.mark.parametrize("is_late", [False, True])
@@ -45,11 +45,11 @@ def test_commits_by_others_before_or_after_ours_trigger_a_pass(*, is_late: bool)
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
         reasons.add_remote(["x"], root)
-    assert reasons.next(0) == ScanScope("remote", frozenset())
+    assert reasons.pop_next_scope(0) == ScanScope("remote", frozenset())
     # An earlier root hash is a change again once the client has read a different one.
     reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_large=False)
     reasons.add_remote(["x"], "ours")
-    assert reasons.next(0) == ScanScope("remote", frozenset())
+    assert reasons.pop_next_scope(0) == ScanScope("remote", frozenset())
 
 
 def test_a_notification_without_a_root_hash_always_triggers_a_pass() -> None:
@@ -57,25 +57,25 @@ def test_a_notification_without_a_root_hash_always_triggers_a_pass() -> None:
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_large=False)
     reasons.add_remote(["x"])
     reasons.add_remote(["x"], "ours")
-    assert reasons.next(0) == ScanScope("remote", frozenset())
+    assert reasons.pop_next_scope(0) == ScanScope("remote", frozenset())
 
 
 def test_remote_changes_wait_for_local_edits_only_after_a_large_upload() -> None:
     reasons = PassTriggers()
     reasons.add_remote()
     reasons.add_local(["x"])
-    assert reasons.next(0) == ScanScope("local", SOME)
+    assert reasons.pop_next_scope(0) == ScanScope("local", SOME)
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     reasons.add_remote()
-    assert reasons.next(0) is None
+    assert reasons.pop_next_scope(0) is None
     reasons.add_local(["x"])
-    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
     at = reasons.next_at()
     assert at
-    assert reasons.next(at) == ScanScope("remote", frozenset())
+    assert reasons.pop_next_scope(at) == ScanScope("remote", frozenset())
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     reasons.add_local(None)
-    assert reasons.next(0) == ScanScope("interval", None)
+    assert reasons.pop_next_scope(0) == ScanScope("interval", None)
 
 
 def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
@@ -84,20 +84,20 @@ def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
     now = 0.0
     while now < MAX_ECHO_S:
         reasons.add_local(["x"])
-        assert reasons.next(now) == ScanScope("local", SOME, remote=False)
+        assert reasons.pop_next_scope(now) == ScanScope("local", SOME, remote=False)
         now += 0.1
     reasons.add_local(["x"])
-    assert reasons.next(now) == ScanScope("local", SOME)
+    assert reasons.pop_next_scope(now) == ScanScope("local", SOME)
 
 
 def test_deferred_paths_are_resumed_after_urgent_ones() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_large=False)
     reasons.add_local(["urgent"])
-    assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
-    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
-    assert reasons.next(0) is None
-    assert reasons.next(0, has_finished_transfer=True) == ScanScope("local", frozenset(), remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(0) is None
+    assert reasons.pop_next_scope(0, has_finished_transfer=True) == ScanScope("local", frozenset(), remote=False)
 
 
 def test_changed_paths_are_still_scanned_by_name_after_a_full_pass() -> None:
@@ -105,25 +105,25 @@ def test_changed_paths_are_still_scanned_by_name_after_a_full_pass() -> None:
     reasons = PassTriggers()
     reasons.add_local(SOME)
     reasons.add_local(None)
-    assert reasons.next(0) == ScanScope("interval", None)
-    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(0) == ScanScope("interval", None)
+    assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
 
 
 def test_a_failed_pass_is_retried_with_the_same_paths_and_a_remote_query() -> None:
     reasons = PassTriggers()
     reasons.pass_failed(ScanScope("local", SOME, remote=False))
-    assert reasons.next(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
+    assert reasons.pop_next_scope(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
     reasons.pass_failed(ScanScope())
-    assert reasons.next(0) == ScanScope("retry", None)
-    assert reasons.next(0) is None
+    assert reasons.pop_next_scope(0) == ScanScope("retry", None)
+    assert reasons.pop_next_scope(0) is None
 
 
 def test_a_file_that_stays_open_is_retried_at_the_maximum_interval() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_large=False)
     assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
-    assert reasons.next(100) is None
-    assert reasons.next(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(100) is None
+    assert reasons.pop_next_scope(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
 
 
 def test_disk_errors_are_retried_with_exponential_backoff() -> None:
@@ -134,10 +134,10 @@ def test_disk_errors_are_retried_with_exponential_backoff() -> None:
         reasons.schedule_retries(look, problems, now)
         at = reasons.next_at()
         assert at
-        assert reasons.next(now) is None
+        assert reasons.pop_next_scope(now) is None
         pauses.append(at - now)
         now = at
-        again = reasons.next(now)
+        again = reasons.pop_next_scope(now)
         assert again == ScanScope("retry", SOME, remote=False, all_pending=True)
         look = again
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300]
@@ -150,6 +150,6 @@ def test_a_lagging_server_causes_a_full_retry_pass() -> None:
     reasons.schedule_retries(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
     assert at
-    assert reasons.next(at) == ScanScope("retry", None)
+    assert reasons.pop_next_scope(at) == ScanScope("retry", None)
     reasons.schedule_retries(ScanScope(), [], at)
     assert reasons.next_at() is None
