@@ -317,7 +317,7 @@ class FolderSync:
         while (scan_scope := triggers.pop_next_scope(_now(), has_finished_transfer=transfers.has_finished)) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(triggers.next_at()):
+                async with asyncio.timeout_at(triggers.next_due_time()):
                     await triggers.wakeup.wait()
         return scan_scope
 

@@ -125,7 +125,7 @@ def test_missing_content_is_requested_again_every_few_seconds() -> None:
     reasons, now, look = PassTriggers(), 0.0, ScanScope()
     for _ in range(20):
         reasons.schedule_retries(look, [Problem("x", ProblemReason.MISSING_CONTENT, "")], now)
-        due = reasons.next_at()
+        due = reasons.next_due_time()
         assert due is not None
         assert due - now <= 10
         now, look = due, reasons.pop_next_scope(due)

@@ -229,7 +229,7 @@ class PassTriggers:
             paths = frozenset(self._deferred.popleft() for _ in range(count))
         return ScanScope("local", paths, remote=False)
 
-    def next_at(self) -> float | None:
+    def next_due_time(self) -> float | None:
         """Return when the next pass is due without new triggers, or None for never."""
         ends = [*self._recheck_times.values()]
         ends += [self._read_own_changes_at] if self.has_remote_changes else []

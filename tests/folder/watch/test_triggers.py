@@ -12,7 +12,7 @@ SOME = frozenset({"x"})
 
 def test_a_local_change_is_scanned_once() -> None:
     reasons = PassTriggers()
-    assert (reasons.pop_next_scope(0), reasons.next_at()) == (None, None)
+    assert (reasons.pop_next_scope(0), reasons.next_due_time()) == (None, None)
     reasons.add_local(["x"])
     assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
     assert reasons.pop_next_scope(0) is None
@@ -70,7 +70,7 @@ def test_remote_changes_wait_for_local_edits_only_after_a_large_upload() -> None
     assert reasons.pop_next_scope(0) is None
     reasons.add_local(["x"])
     assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
-    at = reasons.next_at()
+    at = reasons.next_due_time()
     assert at
     assert reasons.pop_next_scope(at) == ScanScope("remote", frozenset())
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
@@ -121,7 +121,7 @@ def test_a_failed_pass_is_retried_with_the_same_paths_and_a_remote_query() -> No
 def test_a_file_that_stays_open_is_retried_at_the_maximum_interval() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_large=False)
-    assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
+    assert reasons.next_due_time() == 100 + MAX_CHANGING_RETRY_S
     assert reasons.pop_next_scope(100) is None
     assert reasons.pop_next_scope(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
 
@@ -132,7 +132,7 @@ def test_disk_errors_are_retried_with_exponential_backoff() -> None:
     look = ScanScope("local", SOME)
     for _ in range(8):
         reasons.schedule_retries(look, problems, now)
-        at = reasons.next_at()
+        at = reasons.next_due_time()
         assert at
         assert reasons.pop_next_scope(now) is None
         pauses.append(at - now)
@@ -142,14 +142,14 @@ def test_disk_errors_are_retried_with_exponential_backoff() -> None:
         look = again
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300]
     reasons.schedule_retries(look, [], now)
-    assert reasons.next_at() is None
+    assert reasons.next_due_time() is None
 
 
 def test_a_lagging_server_causes_a_full_retry_pass() -> None:
     reasons = PassTriggers()
     reasons.schedule_retries(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
-    at = reasons.next_at()
+    at = reasons.next_due_time()
     assert at
     assert reasons.pop_next_scope(at) == ScanScope("retry", None)
     reasons.schedule_retries(ScanScope(), [], at)
-    assert reasons.next_at() is None
+    assert reasons.next_due_time() is None
