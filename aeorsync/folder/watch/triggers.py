@@ -121,7 +121,7 @@ class PassTriggers:
             self._is_full = True
         else:
             some = list(paths)
-            self._add(some)
+            self._queue_first(some)
             self.urgent_changes.register_changes(some)
         self.wakeup.set()
 
@@ -142,7 +142,7 @@ class PassTriggers:
         if scan_scope.paths is None:
             self._is_full = True
         else:
-            self._add(scan_scope.paths)
+            self._queue_first(scan_scope.paths)
 
     def pass_ended(
         self, remaining: RemainingWork, tries: Mapping[str, int], now: float, *, is_large: bool
@@ -192,7 +192,7 @@ class PassTriggers:
         due = [path for path, at in self._recheck_times.items() if at <= now]
         for path in due:
             del self._recheck_times[path]
-        self._add(due)
+        self._queue_first(due)
         is_early = now < self._read_own_changes_at
         has_remote_changes = self.has_remote_changes and not is_early
         is_retry = self._has_failed
@@ -207,7 +207,7 @@ class PassTriggers:
             if self._problem_retry_at is None or now < self._problem_retry_at:
                 return None
             is_retry, self._is_full = True, self._is_server_lagging
-            self._add(self._problem_paths)
+            self._queue_first(self._problem_paths)
         self._has_failed = False
         self.urgent_changes.reset()
         if self._is_full:
@@ -242,7 +242,7 @@ class PassTriggers:
         self._has_remote_changes, self._event_root_hash, self._read_own_changes_at = False, "", 0.0
         return has_remote_changes
 
-    def _add(self, paths: Iterable[str]) -> None:
+    def _queue_first(self, paths: Iterable[str]) -> None:
         """Have the next pass look at some paths before all others."""
         for path in paths:
             self._paths.pop(path, None)
