@@ -87,7 +87,7 @@ class WatchTiming:
 
     Attributes:
         quiet: A burst is over when nothing has happened for so long.
-        few: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is
+        small_burst_quiet: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is
             longer than a feed gathers events before it delivers them, so a burst that goes on is
             noticed.
         rescan: Time between two scans of the whole folder.
@@ -95,7 +95,7 @@ class WatchTiming:
     """
 
     quiet: float = 0.03
-    few: float = 0.015
+    small_burst_quiet: float = 0.015
     rescan: float = 300.0
     poll: float = 10.0
 
@@ -450,7 +450,7 @@ class Watch:
         if self._paths or self._is_everything:
             quiet = self._pace.quiet
             is_few = len(self._paths) <= SMALL_BURST_PATHS and not self._is_everything
-            wait = min(self._pace.few, quiet) if is_few else quiet
+            wait = min(self._pace.small_burst_quiet, quiet) if is_few else quiet
             if is_few and self._unsure.isdisjoint(self._paths):
                 wait = 0.0
             due = min(due, self._last + wait, self._began + _LONGEST * quiet)

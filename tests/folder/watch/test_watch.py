@@ -18,7 +18,7 @@ from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, Watch, Wa
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
-PATIENT = WatchTiming(quiet=60.0, few=60.0, rescan=100.0, poll=100.0)
+PATIENT = WatchTiming(quiet=60.0, small_burst_quiet=60.0, rescan=100.0, poll=100.0)
 OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 
 
@@ -169,7 +169,7 @@ async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
 
 async def test_a_few_paths_are_reported_sooner_than_many(root: SafeRoot) -> None:
     async with watching(
-        root, WatchTiming(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)
+        root, WatchTiming(quiet=60.0, small_burst_quiet=0.02, rescan=100.0, poll=100.0)
     ) as watch:
         write(root, "one")
         assert await told(watch, "one") == {"one"}
@@ -213,7 +213,7 @@ async def test_too_many_changes_request_a_full_scan(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_module, "MAX_PATHS", 50)
-    async with watching(root, WatchTiming(quiet=1.0, few=1.0, rescan=100.0, poll=100.0)) as watch:
+    async with watching(root, WatchTiming(quiet=1.0, small_burst_quiet=1.0, rescan=100.0, poll=100.0)) as watch:
         for number in range(60):
             (root.path / str(number)).touch()
         async with asyncio.timeout(60):
