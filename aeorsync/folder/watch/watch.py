@@ -107,7 +107,7 @@ class FileChange(Enum):
     LIMITED = "not everything can be watched"
     CHANGED = "it changed, or what is in it"
     SAVED = "somebody has written to it, and closed it"
-    PLACED = "it got this name; what was reported last had it before, if that is gone"
+    RENAMED_INTO_PLACE = "it got this name; what was reported last had it before, if that is gone"
     WRITING = "somebody is writing to it"
     EVERYTHING = "anything may have changed"
 
@@ -231,7 +231,7 @@ class InotifyFeed:
         if mask & Mask.CLOSE_WRITE:
             yield FileChange.SAVED, path
         elif mask & Mask.MOVED_TO and not mask & Mask.IS_FOLDER:
-            yield FileChange.PLACED, path
+            yield FileChange.RENAMED_INTO_PLACE, path
         else:
             yield FileChange.CHANGED, path
 
@@ -392,7 +392,7 @@ class Watch:
                     self._ready.set()
                 case FileChange.LIMITED:
                     self._fall_back_to_polling()
-                case FileChange.CHANGED | FileChange.SAVED | FileChange.PLACED:
+                case FileChange.CHANGED | FileChange.SAVED | FileChange.RENAMED_INTO_PLACE:
                     self._writing.pop(path, None)
                     self._since.pop(path, None)
                     self._track_partial_save(kind, path, last)
@@ -413,7 +413,7 @@ class Watch:
         if kind is FileChange.SAVED:
             if path in self._unsure:
                 self._new.add(path)
-        elif kind is FileChange.PLACED and last in self._new:
+        elif kind is FileChange.RENAMED_INTO_PLACE and last in self._new:
             self._unsure.discard(last)
         else:
             self._unsure.add(path)
