@@ -133,7 +133,7 @@ class InotifyFeed:
         """
         self._root = root
         self._rules = rules
-        self._skip = rules()
+        self._is_ignored = rules()
         self._queue = inotify.open_queue()
         try:
             self._wake, self._waker = os.pipe()
@@ -178,7 +178,7 @@ class InotifyFeed:
         events = list(inotify.read(self._queue))
         if any(event.mask & (Mask.IS_FOLDER | Mask.OVERFLOW) for event in events):
             # An ignore file comes and goes with its folder, without an event of its own.
-            self._skip = self._rules()
+            self._is_ignored = self._rules()
         for event in events:
             yield from self._translate_event(event)
         if self._is_limited and not was_limited:
@@ -193,7 +193,7 @@ class InotifyFeed:
             return
         folder = self._paths.get(event.watch)
         if folder is not None and event.name == private_marker.FILE:
-            self._skip = self._rules()
+            self._is_ignored = self._rules()
             self._add(folder)
             yield FileChange.EVERYTHING, ""
         if folder is None or temp_names.is_temp(event.name):
@@ -211,7 +211,7 @@ class InotifyFeed:
         is_text = names.is_utf8(path)
         if mask & Mask.MODIFY:
             # An ignored log is written to all day.
-            if is_text and not self._skip(path, is_folder=False):
+            if is_text and not self._is_ignored(path, is_folder=False):
                 yield FileChange.WRITING, path
             return
         if not is_text:
@@ -226,7 +226,7 @@ class InotifyFeed:
                 self._add(path)
         elif local.name(path) == FILE_NAME:
             # Directories that were ignored may be included now.
-            self._skip = self._rules()
+            self._is_ignored = self._rules()
             self._add(local.parent(path))
         if mask & Mask.CLOSE_WRITE:
             yield FileChange.SAVED, path
@@ -240,7 +240,7 @@ class InotifyFeed:
         left = [path]
         while left and not self._is_stopped:
             path = left.pop()
-            if path and self._skip(path, is_folder=True):
+            if path and self._is_ignored(path, is_folder=True):
                 continue
             try:
                 with self._root.open_descriptor(path) as handle:
