@@ -141,7 +141,7 @@ class InotifyFeed:
             os.close(self._queue)
             raise
         self._paths: dict[int, str] = {}
-        self._numbers: dict[str, int] = {}
+        self._watch_ids: dict[str, int] = {}
         self._inside: dict[str, set[str]] = {}
         """Watched folders, by the folder that holds them: they move away with it."""
         self._is_limited = self._is_stopped = False
@@ -221,7 +221,7 @@ class InotifyFeed:
         if mask & Mask.IS_FOLDER:
             if mask & Mask.MOVED_FROM:
                 self._drop(path)
-            may_be_read_now = mask & Mask.ATTRIB and path not in self._numbers
+            may_be_read_now = mask & Mask.ATTRIB and path not in self._watch_ids
             if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
                 self._add(path)
         elif local.name(path) == FILE_NAME:
@@ -260,7 +260,7 @@ class InotifyFeed:
             return []
         self._drop_number(number)
         self._paths[number] = path
-        self._numbers[path] = number
+        self._watch_ids[path] = number
         if path:
             self._inside.setdefault(local.parent(path), set()).add(path)
         folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
@@ -272,16 +272,16 @@ class InotifyFeed:
         while left:
             below = left.pop()
             left += self._inside.get(below, ())
-            number = self._numbers.get(below)
+            number = self._watch_ids.get(below)
             if number is not None:
                 self._drop_number(number)
                 inotify.unwatch(self._queue, number)
 
     def _drop_number(self, number: int) -> None:
         path = self._paths.pop(number, None)
-        if path is None or self._numbers.get(path) != number:
+        if path is None or self._watch_ids.get(path) != number:
             return
-        del self._numbers[path]
+        del self._watch_ids[path]
         around = self._inside.get(local.parent(path), set())
         around.discard(path)
         if not around:
