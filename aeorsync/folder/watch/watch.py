@@ -142,7 +142,7 @@ class InotifyFeed:
             raise
         self._paths: dict[int, str] = {}
         self._watch_ids: dict[str, int] = {}
-        self._inside: dict[str, set[str]] = {}
+        self._watched_children: dict[str, set[str]] = {}
         """Watched folders, by the folder that holds them: they move away with it."""
         self._is_limited = self._is_stopped = False
 
@@ -262,7 +262,7 @@ class InotifyFeed:
         self._paths[number] = path
         self._watch_ids[path] = number
         if path:
-            self._inside.setdefault(local.parent(path), set()).add(path)
+            self._watched_children.setdefault(local.parent(path), set()).add(path)
         folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
         return [name for name in folders if names.is_utf8(name)]
 
@@ -271,7 +271,7 @@ class InotifyFeed:
         left = [path]
         while left:
             below = left.pop()
-            left += self._inside.get(below, ())
+            left += self._watched_children.get(below, ())
             number = self._watch_ids.get(below)
             if number is not None:
                 self._drop_number(number)
@@ -282,10 +282,10 @@ class InotifyFeed:
         if path is None or self._watch_ids.get(path) != number:
             return
         del self._watch_ids[path]
-        around = self._inside.get(local.parent(path), set())
+        around = self._watched_children.get(local.parent(path), set())
         around.discard(path)
         if not around:
-            self._inside.pop(local.parent(path), None)
+            self._watched_children.pop(local.parent(path), None)
 
 
 class Watch:
