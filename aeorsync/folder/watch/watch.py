@@ -170,10 +170,10 @@ class InotifyFeed:
                 happened.poll()
             if stopped.poll(_GATHER_MS if is_busy else _FIRST_MS):
                 return
-            if changes := list(self._read()):
+            if changes := list(self._read_events()):
                 deliver(changes)
 
-    def _read(self) -> Iterator[PathEvent]:
+    def _read_events(self) -> Iterator[PathEvent]:
         was_limited = self._is_limited
         events = list(inotify.read(self._queue))
         if any(event.mask & (Mask.IS_FOLDER | Mask.OVERFLOW) for event in events):
