@@ -205,9 +205,9 @@ class InotifyFeed:
             if mask & _SELF and not folder:
                 yield FileChange.EVERYTHING, ""
         else:
-            yield from self._entry(local.join(folder, event.name), mask)
+            yield from self._translate_entry_event(local.join(folder, event.name), mask)
 
-    def _entry(self, path: str, mask: Mask) -> Iterator[PathEvent]:
+    def _translate_entry_event(self, path: str, mask: Mask) -> Iterator[PathEvent]:
         is_text = names.is_utf8(path)
         if mask & Mask.MODIFY:
             # An ignored log is written to all day.
