@@ -158,7 +158,7 @@ class InotifyFeed:
 
     def run(self, deliver: Callable[[list[PathEvent]], None]) -> None:
         """Deliver events until stopped. Blocking."""
-        self._add("")
+        self._watch_tree("")
         deliver([(FileChange.LIMITED if self._is_limited else FileChange.WATCHING, "")])
         stopped, happened = select.poll(), select.poll()
         stopped.register(self._wake, select.POLLIN)
@@ -188,13 +188,13 @@ class InotifyFeed:
         mask = event.mask
         if mask & Mask.OVERFLOW:
             # Folders that were created meanwhile are not watched yet.
-            self._add("")
+            self._watch_tree("")
             yield FileChange.EVERYTHING, ""
             return
         folder = self._paths.get(event.watch)
         if folder is not None and event.name == private_marker.FILE:
             self._is_ignored = self._rules()
-            self._add(folder)
+            self._watch_tree(folder)
             yield FileChange.EVERYTHING, ""
         if folder is None or temp_names.is_temp(event.name):
             return
@@ -223,11 +223,11 @@ class InotifyFeed:
                 self._drop(path)
             may_be_read_now = mask & Mask.ATTRIB and path not in self._watch_ids
             if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
-                self._add(path)
+                self._watch_tree(path)
         elif local.name(path) == FILE_NAME:
             # Directories that were ignored may be included now.
             self._is_ignored = self._rules()
-            self._add(local.parent(path))
+            self._watch_tree(local.parent(path))
         if mask & Mask.CLOSE_WRITE:
             yield FileChange.SAVED, path
         elif mask & Mask.MOVED_TO and not mask & Mask.IS_FOLDER:
@@ -235,7 +235,7 @@ class InotifyFeed:
         else:
             yield FileChange.CHANGED, path
 
-    def _add(self, path: str) -> None:
+    def _watch_tree(self, path: str) -> None:
         """Watch a folder and all below it; each is watched before it is listed."""
         left = [path]
         while left and not self._is_stopped:
