@@ -244,12 +244,12 @@ class InotifyFeed:
                 continue
             try:
                 with self._root.open_descriptor(path) as handle:
-                    left += [local.join(path, name) for name in self._add_one(handle, path)]
+                    left += [local.join(path, name) for name in self._watch_directory(handle, path)]
             except OSError as error:
                 # Otherwise the folder is gone or unreadable, and an event tells when that changes.
                 self._is_limited |= error.errno in {errno.EMFILE, errno.ENFILE}
 
-    def _add_one(self, handle: int, path: str) -> list[str]:
+    def _watch_directory(self, handle: int, path: str) -> list[str]:
         """Watch one folder; return the names of the folders in it."""
         if os.fstat(handle).st_dev != self._root.settings.device:
             return []
