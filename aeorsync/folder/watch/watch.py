@@ -220,7 +220,7 @@ class InotifyFeed:
             return
         if mask & Mask.IS_FOLDER:
             if mask & Mask.MOVED_FROM:
-                self._drop(path)
+                self._unwatch_tree(path)
             may_be_read_now = mask & Mask.ATTRIB and path not in self._watch_ids
             if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
                 self._watch_tree(path)
@@ -266,7 +266,7 @@ class InotifyFeed:
         folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
         return [name for name in folders if names.is_utf8(name)]
 
-    def _drop(self, path: str) -> None:
+    def _unwatch_tree(self, path: str) -> None:
         """Stop watching a folder and all below it."""
         left = [path]
         while left:
