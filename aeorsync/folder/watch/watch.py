@@ -199,7 +199,7 @@ class InotifyFeed:
         if folder is None or temp_names.is_temp(event.name):
             return
         if mask & Mask.IGNORED:
-            self._drop_number(event.watch)
+            self._forget_watch(event.watch)
         elif not event.name:
             # For a folder below the root, the folder that holds it delivers an event as well.
             if mask & _SELF and not folder:
@@ -258,7 +258,7 @@ class InotifyFeed:
         except OSError:
             self._is_limited = True
             return []
-        self._drop_number(number)
+        self._forget_watch(number)
         self._paths[number] = path
         self._watch_ids[path] = number
         if path:
@@ -274,10 +274,10 @@ class InotifyFeed:
             left += self._watched_children.get(below, ())
             number = self._watch_ids.get(below)
             if number is not None:
-                self._drop_number(number)
+                self._forget_watch(number)
                 inotify.unwatch(self._queue, number)
 
-    def _drop_number(self, number: int) -> None:
+    def _forget_watch(self, number: int) -> None:
         path = self._paths.pop(number, None)
         if path is None or self._watch_ids.get(path) != number:
             return
