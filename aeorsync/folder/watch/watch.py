@@ -306,8 +306,8 @@ class Watch:
         self._root = root
         self._rules = rules
         self._on_problem = on_problem
-        self._pace = timing
-        self._rescan = self._pace.rescan
+        self._timing = timing
+        self._rescan = self._timing.rescan
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
         self._is_limited = False
@@ -343,7 +343,7 @@ class Watch:
             await self.__aexit__()
             raise
         if self._root.is_network_share:
-            soon = max(self._pace.poll, _REST * (self._loop.time() - self._last_full_scan))
+            soon = max(self._timing.poll, _REST * (self._loop.time() - self._last_full_scan))
             self._rescan = min(self._rescan, soon)
         return self
 
@@ -420,7 +420,7 @@ class Watch:
 
     def _fall_back_to_polling(self) -> None:
         if not self._is_limited and inotify.available():
-            text = _LIMITED.format(poll=self._pace.poll, limit=self._exhausted_limit)
+            text = _LIMITED.format(poll=self._timing.poll, limit=self._exhausted_limit)
             self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
         self._ready.set()
@@ -445,12 +445,12 @@ class Watch:
 
     def _next_report_time(self, now: float) -> float:
         """Return when to report something."""
-        rest = self._pace.poll if self._is_limited else self._rescan
+        rest = self._timing.poll if self._is_limited else self._rescan
         due = self._last_full_scan + rest
         if self._paths or self._is_everything:
-            quiet = self._pace.quiet
+            quiet = self._timing.quiet
             is_few = len(self._paths) <= SMALL_BURST_PATHS and not self._is_everything
-            wait = min(self._pace.small_burst_quiet, quiet) if is_few else quiet
+            wait = min(self._timing.small_burst_quiet, quiet) if is_few else quiet
             if is_few and self._unsure.isdisjoint(self._paths):
                 wait = 0.0
             due = min(due, self._last + wait, self._began + _LONGEST * quiet)
