@@ -316,7 +316,7 @@ class Watch:
         self._paths: set[str] = set()
         self._writing: dict[str, float] = {}
         self._since: dict[str, float] = {}
-        self._firm: set[str] = set()
+        self._reported_while_open: set[str] = set()
         """Paths that are reported although they may still be written to."""
         self._unsure: set[str] = set()
         """Paths to which something happened that may be half of a save: such as a new file that is
@@ -400,7 +400,7 @@ class Watch:
                 case FileChange.WRITING:
                     since = self._since.setdefault(path, now)
                     self._writing[path] = min(now + _STILL_S, since + _MAX_WRITING_S)
-                    if path not in self._firm:
+                    if path not in self._reported_while_open:
                         # The file was just created and is not complete yet.
                         self._paths.discard(path)
                 case FileChange.EVERYTHING:
@@ -440,7 +440,7 @@ class Watch:
         for path in [path for path, until in self._writing.items() if until <= now]:
             del self._writing[path]
             self._since.pop(path, None)
-            self._firm.add(path)
+            self._reported_while_open.add(path)
             self._record_change(path, now)
 
     def _next_report_time(self, now: float) -> float:
@@ -461,7 +461,7 @@ class Watch:
         if changed is None:
             self._last_full_scan = now
         self._paths, self._is_everything = set(), False
-        self._firm.clear()
+        self._reported_while_open.clear()
         self._unsure &= self._writing.keys()
         self._new.clear()
         return changed
