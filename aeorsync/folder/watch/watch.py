@@ -318,7 +318,7 @@ class Watch:
         self._since: dict[str, float] = {}
         self._reported_while_open: set[str] = set()
         """Paths that are reported although they may still be written to."""
-        self._unsure: set[str] = set()
+        self._possible_partial_saves: set[str] = set()
         """Paths to which something happened that may be half of a save: such as a new file that is
         about to replace another one."""
         self._new: set[str] = set()
@@ -411,12 +411,12 @@ class Watch:
     def _track_partial_save(self, kind: FileChange, path: str, last: str) -> None:
         """Track whether a change may be half of a save. ``last`` changed just before it."""
         if kind is FileChange.SAVED:
-            if path in self._unsure:
+            if path in self._possible_partial_saves:
                 self._new.add(path)
         elif kind is FileChange.RENAMED_INTO_PLACE and last in self._new:
-            self._unsure.discard(last)
+            self._possible_partial_saves.discard(last)
         else:
-            self._unsure.add(path)
+            self._possible_partial_saves.add(path)
 
     def _fall_back_to_polling(self) -> None:
         if not self._is_limited and inotify.available():
@@ -451,7 +451,7 @@ class Watch:
             quiet = self._timing.quiet
             is_few = len(self._paths) <= SMALL_BURST_PATHS and not self._is_everything
             wait = min(self._timing.small_burst_quiet, quiet) if is_few else quiet
-            if is_few and self._unsure.isdisjoint(self._paths):
+            if is_few and self._possible_partial_saves.isdisjoint(self._paths):
                 wait = 0.0
             due = min(due, self._last + wait, self._began + _LONGEST * quiet)
         return max(now, due)
@@ -462,6 +462,6 @@ class Watch:
             self._last_full_scan = now
         self._paths, self._is_everything = set(), False
         self._reported_while_open.clear()
-        self._unsure &= self._writing.keys()
+        self._possible_partial_saves &= self._writing.keys()
         self._new.clear()
         return changed
