@@ -315,7 +315,7 @@ class Watch:
         self._is_everything = False
         self._paths: set[str] = set()
         self._writing: dict[str, float] = {}
-        self._since: dict[str, float] = {}
+        self._writing_since: dict[str, float] = {}
         self._reported_while_open: set[str] = set()
         """Paths that are reported although they may still be written to."""
         self._possible_partial_saves: set[str] = set()
@@ -394,11 +394,11 @@ class Watch:
                     self._fall_back_to_polling()
                 case FileChange.CHANGED | FileChange.SAVED | FileChange.RENAMED_INTO_PLACE:
                     self._writing.pop(path, None)
-                    self._since.pop(path, None)
+                    self._writing_since.pop(path, None)
                     self._track_partial_save(kind, path, last)
                     self._record_change(path, now)
                 case FileChange.WRITING:
-                    since = self._since.setdefault(path, now)
+                    since = self._writing_since.setdefault(path, now)
                     self._writing[path] = min(now + _STILL_S, since + _MAX_WRITING_S)
                     if path not in self._reported_while_open:
                         # The file was just created and is not complete yet.
@@ -439,7 +439,7 @@ class Watch:
         """Report files as changed that are quiet again, or were written to for long."""
         for path in [path for path, until in self._writing.items() if until <= now]:
             del self._writing[path]
-            self._since.pop(path, None)
+            self._writing_since.pop(path, None)
             self._reported_while_open.add(path)
             self._record_change(path, now)
 
