@@ -358,7 +358,7 @@ class Watch:
         """Wait for the next burst, and return its paths, None for all; a cancel loses nothing."""
         while True:
             now = self._loop.time()
-            self._report_settled(now)
+            self._report_quiet_files(now)
             if now >= self._next_report_time(now):
                 return self._pop_changes(now)
             self._woken.clear()
@@ -435,7 +435,7 @@ class Watch:
         if self._is_everything:
             self._paths.clear()
 
-    def _report_settled(self, now: float) -> None:
+    def _report_quiet_files(self, now: float) -> None:
         """Report files as changed that are quiet again, or were written to for long."""
         for path in [path for path, until in self._writing.items() if until <= now]:
             del self._writing[path]
