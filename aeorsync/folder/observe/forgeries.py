@@ -39,7 +39,7 @@ RECHECK_DELAY_S: Final = 0.5
 _IMPOSSIBLE_CONTENT: Final = b"\0"
 """A content value that matches no file or symlink."""
 _DROPPED_MESSAGE: Final = "it is gone on the node, and nobody with the key deleted it"
-_OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
+_ROLLED_BACK_MESSAGE: Final = "the node has dropped a version of it that nobody with the key replaced"
 _ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
 
 
@@ -134,7 +134,7 @@ def _find_forged(
         remote_history = merge_histories(mark.history for mark in marks)
         gone = deleted.get(path, {})
         if not covers(merge_histories((remote_history, gone)), local_history):
-            forged[path] = _OLDER if remote_history else _DROPPED_MESSAGE
+            forged[path] = _ROLLED_BACK_MESSAGE if remote_history else _DROPPED_MESSAGE
         elif remote_history and not covers(local_history, remote_history) and not any(one.deleted for one in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = merge_histories((gone, Marked.parse(tombstone.version).history))
