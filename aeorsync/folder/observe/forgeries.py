@@ -123,7 +123,7 @@ def _find_forged(
     is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
     has_tombstones = bool(tombstones)
     for path, state in remote_states.items():
-        marks, losers = _version_marks(state), state.losers if state else ()
+        marks, losers = _marked_versions(state), state.losers if state else ()
         if flaw := next((mark.flaw for mark in marks if mark.flaw), ""):
             forged[path] = flaw
         if flaw or path in exempt:
@@ -210,7 +210,7 @@ def _apply_releases(
     with ledger.transaction():
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
-            marks = [*_version_marks(state), Marked.parse(synced.version if synced else "")]
+            marks = [*_marked_versions(state), Marked.parse(synced.version if synced else "")]
             history = merge_histories(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():
                 if not covers(history, Marked.parse(copy.version).history):
@@ -237,7 +237,7 @@ def _apply_releases(
     return released
 
 
-def _version_marks(state: RemoteState | None) -> list[Marked]:
+def _marked_versions(state: RemoteState | None) -> list[Marked]:
     if state is None:
         return []
     return [Marked.parse(text) for text in (state.version, *(x.version for x in state.losers))]
