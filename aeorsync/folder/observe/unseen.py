@@ -48,7 +48,7 @@ from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime import bridge
 from aeorsync.wire.sync import Held
 
-_LATE: Final = (
+_LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
     "as they are, and it will be checked again"
 )
@@ -123,7 +123,7 @@ async def query_version_status(
         context.ledger.journal.unreported_changes.remove, unreported_edits - not_seen
     )  # edits that the server has seen
     for path in sorted(late):
-        context.report_problem(path, ProblemReason.UNHEARD, _LATE)
+        context.report_problem(path, ProblemReason.UNHEARD, _LAGGING_MESSAGE)
     superseded = {
         path
         for path in resurrected.keys() - not_seen
