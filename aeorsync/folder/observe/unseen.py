@@ -52,7 +52,7 @@ _LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
     "as they are, and it will be checked again"
 )
-_HIDDEN: Final = (
+_HIDDEN_MESSAGE: Final = (
     "you may not see this on the server any more; it stays here as it is, and is not uploaded"
 )
 
@@ -315,7 +315,7 @@ def withhold_hidden(context: PassContext, plan: Plan) -> None:
 
     kept = {upload.path for upload in plan.uploads if is_hidden(upload)}
     for path in sorted(kept):
-        context.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
+        context.report_problem(path, ProblemReason.REFUSED, _HIDDEN_MESSAGE)
     # Also skip directories that contain nothing else.
     sent = [
         upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
