@@ -134,7 +134,7 @@ async def query_version_status(
     )  # known to be deleted
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
-    emptied = _directories_of_deleted(rows, resurrected)
+    emptied = _resurrected_directories(rows, resurrected)
     emptied |= {path for path in tombstoned_directories if not emptied.isdisjoint(local.path_and_ancestors(path))}
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
@@ -155,7 +155,7 @@ def _is_superseded(row: bytes, version: str) -> bool:
     return listed is not None and listed.version == version and all(x.deleted for x in listed.losers)
 
 
-def _directories_of_deleted(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
+def _resurrected_directories(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
     """Return the remote directories that contain only paths deleted on both sides."""
     if not resurrected:
         return set()
