@@ -96,7 +96,7 @@ async def query_version_status(
         await bridge.run(_versions_at_risk, context, rows, recreated) if rows else ({}, {})
     )
     tombstoned_directories = (
-        await bridge.run(_deleted_folders, context.ledger, rows, resurrected)
+        await bridge.run(_tombstoned_directories, context.ledger, rows, resurrected)
         if rows
         else set[str]()
     )
@@ -170,7 +170,7 @@ def _resurrected_directories(rows: Mapping[str, bytes], resurrected: Collection[
     return (folders & gone) - left
 
 
-def _deleted_folders(
+def _tombstoned_directories(
     ledger: Ledger, rows: Mapping[str, bytes], resurrected: Collection[str]
 ) -> set[str]:
     """Return the remote directories without new files that both sides had deleted.
