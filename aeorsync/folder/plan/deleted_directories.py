@@ -37,7 +37,7 @@ from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Plan
 from aeorsync.folder.scan import listing, program_files
 from aeorsync.folder.scan.ignore import Selection
 
-_APPLE_DOUBLE: Final = b"\x00\x05\x16\x07"
+_APPLE_DOUBLE_MAGIC: Final = b"\x00\x05\x16\x07"
 """The first bytes of a ``._NAME`` file that macOS wrote (RFC 1740)."""
 _RESOURCE_FORK: Final = 2
 _EMPTY_FORK_SIZE: Final = 286
@@ -170,7 +170,7 @@ def _system_file_deletion(folder: Directory, path: str) -> DeleteLocal | None:
 def _has_system_content(name: str, head: bytes) -> bool:
     """Whether the first bytes of a file that is named like a system file show that it is one."""
     if name.startswith("._"):
-        return head.startswith(_APPLE_DOUBLE) and not _has_resource_fork(head)
+        return head.startswith(_APPLE_DOUBLE_MAGIC) and not _has_resource_fork(head)
     if name.lower() == "thumbs.db":
         return head.startswith(_COMPOUND_FILE)
     if name.lower() == "desktop.ini":
