@@ -39,7 +39,7 @@ from aeorsync.folder.scan.ignore import Selection
 
 _APPLE_DOUBLE_MAGIC: Final = b"\x00\x05\x16\x07"
 """The first bytes of a ``._NAME`` file that macOS wrote (RFC 1740)."""
-_RESOURCE_FORK: Final = 2
+_RESOURCE_FORK_ENTRY_ID: Final = 2
 _EMPTY_FORK_SIZE: Final = 286
 _USUAL_SIZE: Final = 4096
 """The size of a ``._NAME`` file with an empty resource fork."""
@@ -183,4 +183,4 @@ def _has_resource_fork(head: bytes) -> bool:
     """Whether an AppleDouble file has a resource fork, as old fonts and text clippings do."""
     table = head[26:][: 12 * int.from_bytes(head[24:26])]
     entries = struct.iter_unpack(">III", table[: len(table) // 12 * 12])
-    return any(kind == _RESOURCE_FORK and size > _EMPTY_FORK_SIZE for kind, _, size in entries)
+    return any(kind == _RESOURCE_FORK_ENTRY_ID and size > _EMPTY_FORK_SIZE for kind, _, size in entries)
