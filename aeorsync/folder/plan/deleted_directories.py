@@ -41,7 +41,7 @@ _APPLE_DOUBLE_MAGIC: Final = b"\x00\x05\x16\x07"
 """The first bytes of a ``._NAME`` file that macOS wrote (RFC 1740)."""
 _RESOURCE_FORK_ENTRY_ID: Final = 2
 _EMPTY_FORK_SIZE: Final = 286
-_USUAL_SIZE: Final = 4096
+_EMPTY_APPLE_DOUBLE_SIZE: Final = 4096
 """The size of a ``._NAME`` file with an empty resource fork."""
 _COMPOUND_FILE: Final = b"\xd0\xcf\x11\xe0"
 """The first bytes of a ``Thumbs.db`` that Windows wrote."""
@@ -149,7 +149,7 @@ def _is_remote_system_file(path: str, size: int, deleted: Container[str]) -> boo
     """Whether a file on the server is a system file that the deleted paths make useless."""
     name = local.name(path)
     if name.startswith("._"):
-        return size <= _USUAL_SIZE and local.join(local.parent(path), name[2:]) in deleted
+        return size <= _EMPTY_APPLE_DOUBLE_SIZE and local.join(local.parent(path), name[2:]) in deleted
     return program_files.is_system_file(name)
 
 
@@ -162,7 +162,7 @@ def _system_file_deletion(folder: Directory, path: str) -> DeleteLocal | None:
     )
     if fingerprint is None or fingerprint.kind is not Kind.FILE:
         return None
-    head = folder.read_first_bytes(name, _USUAL_SIZE)
+    head = folder.read_first_bytes(name, _EMPTY_APPLE_DOUBLE_SIZE)
     is_useless = head == b"*\n" if is_in_store else _has_system_content(name, head)
     return DeleteLocal(path, fingerprint) if is_useless else None
 
