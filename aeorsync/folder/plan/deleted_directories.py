@@ -43,7 +43,7 @@ _RESOURCE_FORK_ENTRY_ID: Final = 2
 _EMPTY_FORK_SIZE: Final = 286
 _EMPTY_APPLE_DOUBLE_SIZE: Final = 4096
 """The size of a ``._NAME`` file with an empty resource fork."""
-_COMPOUND_FILE: Final = b"\xd0\xcf\x11\xe0"
+_THUMBS_DB_MAGIC: Final = b"\xd0\xcf\x11\xe0"
 """The first bytes of a ``Thumbs.db`` that Windows wrote."""
 _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfilenames]")
 _MARKER_HASH: Final = content_hash(layout.MARKER_CONTENT)
@@ -172,7 +172,7 @@ def _has_system_content(name: str, head: bytes) -> bool:
     if name.startswith("._"):
         return head.startswith(_APPLE_DOUBLE_MAGIC) and not _has_resource_fork(head)
     if name.lower() == "thumbs.db":
-        return head.startswith(_COMPOUND_FILE)
+        return head.startswith(_THUMBS_DB_MAGIC)
     if name.lower() == "desktop.ini":
         text = head.replace(b"\0", b"").lower()  # it may be UTF-16
         return any(section in text for section in _EXPLORER_SECTIONS)
