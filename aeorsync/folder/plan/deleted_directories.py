@@ -49,7 +49,7 @@ _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfi
 _MARKER_HASH: Final = content_hash(layout.MARKER_CONTENT)
 
 
-def in_moved_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
+def paths_in_moved_private_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
     """Return the pending paths in the stores of private folders that were moved here.
 
     Their ignore file has moved away, but they must not be downloaded: the server moves the store

@@ -124,7 +124,7 @@ class _PlanBuilder:
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
         postponed = self._postpone_recovered_paths(local_changes)
         postponed |= read_files_changed_remotely(context, local_changes, pending) | status.current
-        postponed |= deleted_directories.in_moved_stores(
+        postponed |= deleted_directories.paths_in_moved_private_stores(
             local_changes, (path for path, _ in pending)
         )
         copies = {path: one.copy for path, one in local_changes.items() if one.copy is not None}
