@@ -176,7 +176,7 @@ class SyncPass:
     def _plan_deleted_directories(self, plan: Plan, rules: Ignore) -> None:
         """Add steps for the ignored files in deleted directories."""
         selection = Selection(self._pair.root, rules)
-        deleted_directories.plan_remote(self._ledger, selection, plan)
+        deleted_directories.adjust_remote_deletions(self._ledger, selection, plan)
         deleted_directories.plan_local(self._pair.root, self._ledger, selection, plan)
 
     def _rescan_kept_folders(self, plan: Plan) -> None:

@@ -79,7 +79,7 @@ def paths_in_moved_private_stores(local_changes: Mapping[str, LocalChange], pend
     }
 
 
-def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
+def adjust_remote_deletions(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Adjust the directory deletions on the server to the ignored files in them. Blocking."""
     directories = {delete.path for delete in plan.remote_deletes if delete.kind is Kind.DIRECTORY}
     if not (directories and ledger.has_pending()):
