@@ -177,7 +177,7 @@ class SyncPass:
         """Add steps for the ignored files in deleted directories."""
         selection = Selection(self._pair.root, rules)
         deleted_directories.adjust_remote_deletions(self._ledger, selection, plan)
-        deleted_directories.plan_local(self._pair.root, self._ledger, selection, plan)
+        deleted_directories.adjust_local_deletions(self._pair.root, self._ledger, selection, plan)
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Schedule a scan of directories whose status depends on unscanned contents."""

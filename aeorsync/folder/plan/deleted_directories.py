@@ -104,7 +104,7 @@ def adjust_remote_deletions(ledger: Ledger, selection: Selection, plan: Plan) ->
     ]
 
 
-def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
+def adjust_local_deletions(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
     directories = [
         step.path for step in plan.local_deletes if step.fingerprint.kind is Kind.DIRECTORY
