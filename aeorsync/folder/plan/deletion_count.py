@@ -9,7 +9,7 @@ from aeorsync.folder.model.options import (
     DeleteLimit,
 )
 
-BURST_MS: Final = 60_000
+BURST_GAP_MS: Final = 60_000
 """Deletions that follow each other within this time are one event."""
 _DEFAULT_LIMIT: Final = DeleteLimit()
 
@@ -49,6 +49,6 @@ class DeletionCount:
 def burst_since(deletions: list[RecentDeletion], moment: int) -> list[RecentDeletion]:
     """Return the deletions from the start of the burst that a moment is in."""
     for time in sorted({one.deleted_ms for one in deletions}, reverse=True):
-        if 0 < moment - time < BURST_MS:
+        if 0 < moment - time < BURST_GAP_MS:
             moment = time
     return [one for one in deletions if one.deleted_ms >= moment]

@@ -51,7 +51,7 @@ from aeorsync.folder.model.options import (
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
-from aeorsync.folder.plan.deletion_count import BURST_MS, DeletionCount, burst_since
+from aeorsync.folder.plan.deletion_count import BURST_GAP_MS, DeletionCount, burst_since
 from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
@@ -338,7 +338,7 @@ class DeletionGuard:
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
         previous = DeleteLimit.parse(self._journal.delete_limit or str(limit))
-        since = count.exceeded_since(limit, BURST_MS if self._is_watching else 0)
+        since = count.exceeded_since(limit, BURST_GAP_MS if self._is_watching else 0)
         if paths <= self._options.confirmed_paths:
             decision.confirmed |= paths
         elif since is not None or (was_held and limit == previous and not limit.is_unlimited):
@@ -447,7 +447,7 @@ class DeletionGuard:
         additions = filter(
             None, (recent.find_addition(step.path) for step in self._plan.local_deletes)
         )
-        since = hold.before_ms - BURST_MS
+        since = hold.before_ms - BURST_GAP_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True
         downloads = set(self._planned_writes(Side.LOCAL))
@@ -466,7 +466,7 @@ class DeletionGuard:
 
         def deleted_here() -> set[str]:
             recent = self._ledger.recent.deletions(Side.REMOTE)
-            latest = {one.path for one in recent if self._now_ms - one.deleted_ms < BURST_MS}
+            latest = {one.path for one in recent if self._now_ms - one.deleted_ms < BURST_GAP_MS}
             return latest.union(
                 self._deleted_contents(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
             )
