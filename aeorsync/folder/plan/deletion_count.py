@@ -46,7 +46,7 @@ class DeletionCount:
         return None
 
 
-def burst_since(deletions: list[RecentDeletion], moment: int) -> list[RecentDeletion]:
+def deletions_in_burst(deletions: list[RecentDeletion], moment: int) -> list[RecentDeletion]:
     """Return the deletions from the start of the burst that a moment is in."""
     for time in sorted({one.deleted_ms for one in deletions}, reverse=True):
         if 0 < moment - time < BURST_GAP_MS:

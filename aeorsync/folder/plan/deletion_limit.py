@@ -51,7 +51,7 @@ from aeorsync.folder.model.options import (
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
-from aeorsync.folder.plan.deletion_count import BURST_GAP_MS, DeletionCount, burst_since
+from aeorsync.folder.plan.deletion_count import BURST_GAP_MS, DeletionCount, deletions_in_burst
 from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
@@ -345,7 +345,7 @@ class DeletionGuard:
             decision.held |= paths
             recent = self._ledger.recent.deletions(decision.side)
             earlier = [one for one in recent if one.path not in paths]
-            decision.burst = burst_since(earlier, since or self._now_ms)
+            decision.burst = deletions_in_burst(earlier, since or self._now_ms)
         elif not self._is_watching and (was_held or count.exceeded_since(previous, 0)):
             decision.confirmed |= paths
         else:
