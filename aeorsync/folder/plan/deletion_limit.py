@@ -56,7 +56,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
 
-_YOUNG_MS: Final = 3 * DAY_MS
+_YOUNG_FILE_MAX_AGE_MS: Final = 3 * DAY_MS
 """Rotation deletes over half of the files in a day only if it keeps them for under two days."""
 _YOUNG_COUNT_MS: Final = 300_000
 """How long the deletion of a young file counts."""
@@ -330,7 +330,7 @@ class DeletionGuard:
         """Return the record of a planned deletion."""
         born_ms, synced = self._ledger.recent.first_added_ms(path), self._ledger.synced_state(path)
         modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
-        is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
+        is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_FILE_MAX_AGE_MS
         return RecentDeletion(path, content, born_ms, self._now_ms, total, is_young)
 
     def _apply_limit(self, decision: _Decision, count: DeletionCount, *, was_held: bool) -> None:
