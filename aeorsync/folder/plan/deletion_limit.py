@@ -58,7 +58,7 @@ from aeorsync.wire.sync import Held
 
 _YOUNG_FILE_MAX_AGE_MS: Final = 3 * DAY_MS
 """Rotation deletes over half of the files in a day only if it keeps them for under two days."""
-_YOUNG_COUNT_MS: Final = 300_000
+_YOUNG_DELETION_WINDOW_MS: Final = 300_000
 """How long the deletion of a young file counts."""
 
 
@@ -316,7 +316,7 @@ class DeletionGuard:
 
     def _earlier_deletions(self, side: Side, deleted: Container[str]) -> list[RecentDeletion]:
         """Return the deletions of earlier passes that still count, except those planned again."""
-        young_since_ms = self._now_ms - _YOUNG_COUNT_MS
+        young_since_ms = self._now_ms - _YOUNG_DELETION_WINDOW_MS
         counting = self._ledger.recent.deletions(side, young_since_ms=young_since_ms)
         return [one for one in counting if one.path not in deleted]
 
