@@ -79,7 +79,7 @@ class MassDeletionError(ConflictError):
 
 
 @dataclass(slots=True)
-class _Decision:
+class _SideDecision:
     """The decision about the deletions of one side.
 
     Attributes:
@@ -174,7 +174,7 @@ class DeletionGuard:
         if self._error is not None:
             raise self._error
 
-    def _stop_single_run(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
+    def _stop_single_run(self, decisions: list[_SideDecision], summaries: list[Hold]) -> None:
         """Stop the run. Deletions that the user has released are applied first."""
         message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
@@ -190,7 +190,7 @@ class DeletionGuard:
             decision.confirmed &= released
         self._error = MassDeletionError(message, first.held, question)
 
-    def _skip_held(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
+    def _skip_held(self, decisions: list[_SideDecision], summaries: list[Hold]) -> None:
         """Remove the held deletions from a watching client's plan, and report them."""
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
@@ -233,7 +233,7 @@ class DeletionGuard:
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
-    def _decide_both_sides(self, by_git: set[str]) -> list[_Decision] | None:
+    def _decide_both_sides(self, by_git: set[str]) -> list[_SideDecision] | None:
         """Return the decision for each side; None if the pass has to stop. Blocking."""
         self._ledger.detect_external_writes()  # the user may have released something just now
         self._held = holds.held_paths(self._ledger)
@@ -257,11 +257,11 @@ class DeletionGuard:
         self._held[Side.REMOTE] = held | dict.fromkeys(by_git, True)
         return [self._decide_side(side) for side in Side]
 
-    def _decide_side(self, side: Side) -> _Decision:
+    def _decide_side(self, side: Side) -> _SideDecision:
         """Apply the table at the top of this module to one side."""
         deleted, held_flags = self._deleted_contents(side), self._held[side]
         unchecked = self._unchecked_paths(held_flags.keys() - deleted.keys())
-        decision = _Decision(side, held={path for path in unchecked if not held_flags[path]})
+        decision = _SideDecision(side, held={path for path in unchecked if not held_flags[path]})
         if not deleted:
             return decision
         routine = self._exempt_routine_deletions(decision, deleted)
@@ -281,7 +281,7 @@ class DeletionGuard:
             decision.forgotten = count.earlier
         return decision
 
-    def _exempt_routine_deletions(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
+    def _exempt_routine_deletions(self, decision: _SideDecision, deleted: dict[str, bytes]) -> set[str]:
         """Return the moved and regenerable files. Set ``first_added_times`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
@@ -301,7 +301,7 @@ class DeletionGuard:
         return paths & self._version_status.confirmed if is_trusting else set()
 
     def _is_reviewed(
-        self, decision: _Decision, count: DeletionCount, elsewhere: list[RecentDeletion]
+        self, decision: _SideDecision, count: DeletionCount, elsewhere: list[RecentDeletion]
     ) -> bool:
         """Whether a person has seen a mass deletion, so that earlier deletions no longer count.
 
@@ -333,7 +333,7 @@ class DeletionGuard:
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_FILE_MAX_AGE_MS
         return RecentDeletion(path, content, born_ms, self._now_ms, total, is_young)
 
-    def _apply_limit(self, decision: _Decision, count: DeletionCount, *, was_held: bool) -> None:
+    def _apply_limit(self, decision: _SideDecision, count: DeletionCount, *, was_held: bool) -> None:
         """Decide about the deletions that nobody has confirmed so far."""
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
@@ -561,7 +561,7 @@ class DeletionGuard:
 
     # Recording and reporting
 
-    async def _summarize_hold(self, decision: _Decision) -> Hold:
+    async def _summarize_hold(self, decision: _SideDecision) -> Hold:
         """Return the summary of a side's hold. An existing hold keeps its start time."""
         paths = [*decision.held, *(one.path for one in decision.burst)]
         limit = str(self._options.max_delete)
@@ -587,7 +587,7 @@ class DeletionGuard:
     async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
         return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
-    def _record_decisions(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
+    def _record_decisions(self, decisions: list[_SideDecision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
         journal, recent = self._journal, self._ledger.recent
         with self._ledger.transaction(durable=bool(summaries) or any(self._held.values())):
@@ -607,7 +607,7 @@ class DeletionGuard:
                     gone = (one.path for one in recent.deletions(decision.side))
                     recent.forget_deletions(path for path in gone if path.startswith(packed))
 
-    def _record_held(self, decisions: list[_Decision], *, stops: bool) -> None:
+    def _record_held(self, decisions: list[_SideDecision], *, stops: bool) -> None:
         """Update `Journal.held`, keeping any release that arrived during the pass."""
         journal, stored = self._journal, self._stored_holds
         self._ledger.detect_external_writes()
@@ -634,7 +634,7 @@ class DeletionGuard:
                 True  # only a full pass withdraws the reported problem
             )
 
-    async def _share_confirmation(self, decision: _Decision) -> None:
+    async def _share_confirmation(self, decision: _SideDecision) -> None:
         """Send this machine's confirmation to the server, so other machines do not ask again."""
         options, confirmed = self._options, decision.confirmed
         if not confirmed or options.dry_run or options.direction is Direction.PULL:
