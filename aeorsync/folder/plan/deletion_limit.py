@@ -184,7 +184,7 @@ class DeletionGuard:
             self._raise_or_report(message, first.held, question)
             return
         others = {path for side in Side for path in self._deleted_contents(side)} - released
-        _keep_files(self._plan, others)
+        _remove_deletions_from_plan(self._plan, others)
         _restrict_to_deletions(self._plan, released)
         for decision in decisions:
             decision.confirmed &= released
@@ -193,7 +193,7 @@ class DeletionGuard:
     def _skip_held(self, decisions: list[_SideDecision], summaries: list[Hold]) -> None:
         """Remove the held deletions from a watching client's plan, and report them."""
         held = {path for one in decisions for path in one.held}
-        _keep_files(self._plan, held)
+        _remove_deletions_from_plan(self._plan, held)
         if self._scanned is not None and self._stored_holds.keys().isdisjoint(held):
             self._context.remaining.needs_full_pass = (
                 True  # the other half of a rename may be on its way
@@ -652,7 +652,7 @@ class DeletionGuard:
                 self._context.report(Noted("", text))
 
 
-def _keep_files(plan: Plan, held: Collection[str]) -> None:
+def _remove_deletions_from_plan(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
     kept = local.ancestor_folders(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
