@@ -22,7 +22,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
-_INDEX: Final = ".git/index"
+_INDEX_PATH: Final = ".git/index"
 _MAX_SIZE: Final = 64 * MIB
 _HEADER: Final = struct.Struct(">4sII")
 _ENTRY: Final = struct.Struct(">60xH")
@@ -35,7 +35,7 @@ _NAME_LENGTH: Final = 0xFFF
 
 def changed_indexes(plan: Plan) -> dict[str, SyncedState]:
     """Return the synced state of each git index that a plan uploads."""
-    edits = (upload for upload in plan.uploads if f"/{upload.path}".endswith(f"/{_INDEX}"))
+    edits = (upload for upload in plan.uploads if f"/{upload.path}".endswith(f"/{_INDEX_PATH}"))
     return {upload.path: upload.synced for upload in edits if upload.synced is not None}
 
 
@@ -43,7 +43,7 @@ async def removed_by_git(
     context: PassContext, index: str, synced: SyncedState, deleted: Collection[str]
 ) -> set[str]:
     """Return those of the locally deleted files that git has dropped from an index."""
-    top = index.removesuffix(_INDEX)
+    top = index.removesuffix(_INDEX_PATH)
     # A repository that loses objects may not hold the files' contents any more.
     if synced.fingerprint.size > _MAX_SIZE or any(
         path.startswith(f"{top}.git/objects/") for path in deleted
