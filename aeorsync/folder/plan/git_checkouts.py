@@ -23,7 +23,7 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
 _INDEX_PATH: Final = ".git/index"
-_MAX_SIZE: Final = 64 * MIB
+_MAX_INDEX_SIZE: Final = 64 * MIB
 _HEADER: Final = struct.Struct(">4sII")
 _ENTRY: Final = struct.Struct(">60xH")
 """File status and SHA-1, then flags; the name follows."""
@@ -45,7 +45,7 @@ async def removed_by_git(
     """Return those of the locally deleted files that git has dropped from an index."""
     top = index.removesuffix(_INDEX_PATH)
     # A repository that loses objects may not hold the files' contents any more.
-    if synced.fingerprint.size > _MAX_SIZE or any(
+    if synced.fingerprint.size > _MAX_INDEX_SIZE or any(
         path.startswith(f"{top}.git/objects/") for path in deleted
     ):
         return set()
@@ -60,7 +60,7 @@ async def removed_by_git(
                 os.fdopen(at.open(name), "rb") as file,
             ):
                 before = parse_index(old, needs_tree=True)
-                after = parse_index(file.read(_MAX_SIZE))
+                after = parse_index(file.read(_MAX_INDEX_SIZE))
             if before is not None and after is not None:
                 return {top + path for path in before - after}.intersection(deleted)
         return set()
