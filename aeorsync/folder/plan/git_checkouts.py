@@ -24,7 +24,7 @@ from aeorsync.wire.limits import MIB
 
 _INDEX_PATH: Final = ".git/index"
 _MAX_INDEX_SIZE: Final = 64 * MIB
-_HEADER: Final = struct.Struct(">4sII")
+_INDEX_HEADER: Final = struct.Struct(">4sII")
 _ENTRY: Final = struct.Struct(">60xH")
 """File status and SHA-1, then flags; the name follows."""
 _EXTENSION: Final = struct.Struct(">4sI")
@@ -76,10 +76,10 @@ def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
     """
     paths, has_tree = set(), False
     try:
-        signature, version, count = _HEADER.unpack_from(data)
+        signature, version, count = _INDEX_HEADER.unpack_from(data)
         if signature != b"DIRC" or version not in {2, 3}:
             return None
-        at = _HEADER.size
+        at = _INDEX_HEADER.size
         for _ in range(count):
             (flags,) = _ENTRY.unpack_from(data, at)
             start = at + _ENTRY.size + (2 if flags & _HAS_MORE_FLAGS else 0)
