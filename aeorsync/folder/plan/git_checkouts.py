@@ -25,7 +25,7 @@ from aeorsync.wire.limits import MIB
 _INDEX_PATH: Final = ".git/index"
 _MAX_INDEX_SIZE: Final = 64 * MIB
 _INDEX_HEADER: Final = struct.Struct(">4sII")
-_ENTRY: Final = struct.Struct(">60xH")
+_INDEX_ENTRY: Final = struct.Struct(">60xH")
 """File status and SHA-1, then flags; the name follows."""
 _EXTENSION: Final = struct.Struct(">4sI")
 _CHECKSUM_SIZE: Final = 20
@@ -81,8 +81,8 @@ def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
             return None
         at = _INDEX_HEADER.size
         for _ in range(count):
-            (flags,) = _ENTRY.unpack_from(data, at)
-            start = at + _ENTRY.size + (2 if flags & _HAS_MORE_FLAGS else 0)
+            (flags,) = _INDEX_ENTRY.unpack_from(data, at)
+            start = at + _INDEX_ENTRY.size + (2 if flags & _HAS_MORE_FLAGS else 0)
             end = data.index(b"\0", start)
             if min(end - start, _NAME_LENGTH) != flags & _NAME_LENGTH:
                 return None
