@@ -27,7 +27,7 @@ _MAX_INDEX_SIZE: Final = 64 * MIB
 _INDEX_HEADER: Final = struct.Struct(">4sII")
 _INDEX_ENTRY: Final = struct.Struct(">60xH")
 """File status and SHA-1, then flags; the name follows."""
-_EXTENSION: Final = struct.Struct(">4sI")
+_INDEX_EXTENSION: Final = struct.Struct(">4sI")
 _CHECKSUM_SIZE: Final = 20
 _HAS_MORE_FLAGS: Final = 0x4000
 _NAME_LENGTH: Final = 0xFFF
@@ -89,10 +89,10 @@ def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
             paths.add(data[start:end].decode(errors="replace"))
             at += (end - at) // 8 * 8 + 8
         while at < len(data) - _CHECKSUM_SIZE:
-            name, size = _EXTENSION.unpack_from(data, at)
+            name, size = _INDEX_EXTENSION.unpack_from(data, at)
             if not name[:1].isupper():  # a split or sparse index does not list all paths
                 return None
-            at += _EXTENSION.size
+            at += _INDEX_EXTENSION.size
             has_tree |= name == b"TREE" and data.startswith(b"\0%d " % count, at)
             at += size
     except (struct.error, ValueError):
