@@ -30,7 +30,7 @@ _INDEX_ENTRY: Final = struct.Struct(">60xH")
 _INDEX_EXTENSION: Final = struct.Struct(">4sI")
 _CHECKSUM_SIZE: Final = 20
 _HAS_MORE_FLAGS: Final = 0x4000
-_NAME_LENGTH: Final = 0xFFF
+_NAME_LENGTH_MASK: Final = 0xFFF
 
 
 def changed_indexes(plan: Plan) -> dict[str, SyncedState]:
@@ -84,7 +84,7 @@ def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
             (flags,) = _INDEX_ENTRY.unpack_from(data, at)
             start = at + _INDEX_ENTRY.size + (2 if flags & _HAS_MORE_FLAGS else 0)
             end = data.index(b"\0", start)
-            if min(end - start, _NAME_LENGTH) != flags & _NAME_LENGTH:
+            if min(end - start, _NAME_LENGTH_MASK) != flags & _NAME_LENGTH_MASK:
                 return None
             paths.add(data[start:end].decode(errors="replace"))
             at += (end - at) // 8 * 8 + 8
