@@ -48,7 +48,7 @@ from aeorsync.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
-_PACKED: Final = "packed-refs"
+_PACKED_REFS: Final = "packed-refs"
 _HASH: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
 _LINE: Final = re.compile(rf"^({_HASH}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
 _TIP: Final = re.compile(rf"({_HASH})\s*")
@@ -117,8 +117,8 @@ def _find_repositories(
             at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
         }
     for path in rows.keys() & local_changes.keys():
-        if local.name(path) == _PACKED and _changed_on_both_sides(local_changes[path], rows[path]):
-            prefixes.add(path.removesuffix(_PACKED))
+        if local.name(path) == _PACKED_REFS and _changed_on_both_sides(local_changes[path], rows[path]):
+            prefixes.add(path.removesuffix(_PACKED_REFS))
     exists = context.root.exists
     return sorted(
         prefix
@@ -162,7 +162,7 @@ class _RepositoryMerge:
     async def merge_branches(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
         ours = await bridge.run(self._local_branches)
-        files = await self._read_remote([_PACKED, *ours])
+        files = await self._read_remote([_PACKED_REFS, *ours])
         hidden = await bridge.run(self._unchanged_remotely, ours)
         theirs = {name: tip for name, tip in _read_ref_tips(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
@@ -181,14 +181,14 @@ class _RepositoryMerge:
             if not name.startswith("refs/remotes/")
         }
         # These lines would be lost with the local `packed-refs`, or overridden by remote files.
-        stay = ahead | (ours.keys() - theirs.keys() if _PACKED in files else set())
+        stay = ahead | (ours.keys() - theirs.keys() if _PACKED_REFS in files else set())
         if writes:
             tips = {name: ours[name] for name in stay - self._locally_changed}
             await bridge.run(self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()})
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
                 self._context.report(Noted(self._prefix + name, text))
-        older = behind | (files.keys() & {_PACKED})
+        older = behind | (files.keys() & {_PACKED_REFS})
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
         else:
@@ -228,7 +228,7 @@ class _RepositoryMerge:
 
     def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
-        names = [name for name in self._locally_changed if name == _PACKED or name.startswith("refs/")]
+        names = [name for name in self._locally_changed if name == _PACKED_REFS or name.startswith("refs/")]
         return {
             name: tip
             for name, tip in _read_ref_tips(self._read_local(names)).items()
@@ -310,7 +310,7 @@ def _bytes_to_text(data: bytes) -> str:
 
 def _read_ref_tips(files: Mapping[str, str]) -> dict[str, str]:
     """Return the commit of each branch or tag, as git reads it from these files."""
-    packed = {name: tip for tip, name in _LINE.findall(files.get(_PACKED, ""))}
+    packed = {name: tip for tip, name in _LINE.findall(files.get(_PACKED_REFS, ""))}
     return packed | {name: at[1] for name, text in files.items() if (at := _TIP.fullmatch(text))}
 
 
