@@ -49,9 +49,9 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
 _PACKED_REFS: Final = "packed-refs"
-_HASH: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
-_LINE: Final = re.compile(rf"^({_HASH}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
-_TIP: Final = re.compile(rf"({_HASH})\s*")
+_COMMIT_HASH_REGEX: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
+_LINE: Final = re.compile(rf"^({_COMMIT_HASH_REGEX}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
+_TIP: Final = re.compile(rf"({_COMMIT_HASH_REGEX})\s*")
 _PART: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
 _MAX_READ_BYTES: Final = 64 * MIB
 """Maximum number of bytes read at once from the files of one repository."""
