@@ -51,7 +51,7 @@ from aeorsync.wire.limits import MIB
 _PACKED_REFS: Final = "packed-refs"
 _COMMIT_HASH_REGEX: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
 _PACKED_REF_PATTERN: Final = re.compile(rf"^({_COMMIT_HASH_REGEX}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
-_TIP: Final = re.compile(rf"({_COMMIT_HASH_REGEX})\s*")
+_LOOSE_REF_PATTERN: Final = re.compile(rf"({_COMMIT_HASH_REGEX})\s*")
 _PART: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
 _MAX_READ_BYTES: Final = 64 * MIB
 """Maximum number of bytes read at once from the files of one repository."""
@@ -311,7 +311,7 @@ def _bytes_to_text(data: bytes) -> str:
 def _read_ref_tips(files: Mapping[str, str]) -> dict[str, str]:
     """Return the commit of each branch or tag, as git reads it from these files."""
     packed = {name: tip for tip, name in _PACKED_REF_PATTERN.findall(files.get(_PACKED_REFS, ""))}
-    return packed | {name: at[1] for name, text in files.items() if (at := _TIP.fullmatch(text))}
+    return packed | {name: at[1] for name, text in files.items() if (at := _LOOSE_REF_PATTERN.fullmatch(text))}
 
 
 def _has_newer_work(local_logs: Mapping[str, str], their_log: str, ahead: set[str]) -> bool:
