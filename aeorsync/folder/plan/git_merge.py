@@ -52,7 +52,7 @@ _PACKED_REFS: Final = "packed-refs"
 _COMMIT_HASH_REGEX: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
 _PACKED_REF_PATTERN: Final = re.compile(rf"^({_COMMIT_HASH_REGEX}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
 _LOOSE_REF_PATTERN: Final = re.compile(rf"({_COMMIT_HASH_REGEX})\s*")
-_PART: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
+_REPOSITORY_FILE_PATTERN: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
 _MAX_READ_BYTES: Final = 64 * MIB
 """Maximum number of bytes read at once from the files of one repository."""
 
@@ -108,7 +108,7 @@ def _find_repositories(
     """Return the path prefix of each repository that needs a merge. Blocking."""
     if is_rolled_back:
         prefixes = {
-            path[: at.start()] for path in local_changes for at in _PART.finditer(f"/{path}")
+            path[: at.start()] for path in local_changes for at in _REPOSITORY_FILE_PATTERN.finditer(f"/{path}")
         }
     else:
         named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
