@@ -87,7 +87,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
         chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))
         counts = {side: count for side in chosen if (count := holds.release(ledger, side))}
     if not (forged or counts):
-        where = f" {holds.WHERE[sides[0]]}" if len(sides) == 1 else ""
+        where = f" {holds.SIDE_PHRASES[sides[0]]}" if len(sides) == 1 else ""
         reason = f"no deletions are held{where} in {name}; nothing was changed"
         if any(problem.why == ProblemReason.WITHHELD.value for problem in note.problems):
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
@@ -101,7 +101,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     if forged:
         print(f"{name}: the local files replace the forged ones {when}")  # noqa: T201
     for side in counts:
-        print(f"{name}: the held files are deleted {holds.WHERE[side]} {when}")  # noqa: T201
+        print(f"{name}: the held files are deleted {holds.SIDE_PHRASES[side]} {when}")  # noqa: T201
     return Exit.OK
 
 
@@ -119,7 +119,7 @@ def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
             )
     if len(held) > 1:
         choices = (
-            f"To delete the files {holds.WHERE[side]}, run `{holds.release_command(root, side)}`"
+            f"To delete the files {holds.SIDE_PHRASES[side]}, run `{holds.release_command(root, side)}`"
             for side in held
         )
         reason = "deletions are held on both sides, so nothing was changed"

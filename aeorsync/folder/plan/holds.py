@@ -23,7 +23,7 @@ from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
 
-WHERE: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
+SIDE_PHRASES: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
 _OPPOSITE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
 
 
@@ -111,8 +111,8 @@ def summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
     return (
-        f"{hold.count} of {hold.total} files were deleted {WHERE[_OPPOSITE[hold.side]]}{earlier}."
-        f" That is over the limit of {hold.limit}, so they are kept {WHERE[hold.side]}."
+        f"{hold.count} of {hold.total} files were deleted {SIDE_PHRASES[_OPPOSITE[hold.side]]}{earlier}."
+        f" That is over the limit of {hold.limit}, so they are kept {SIDE_PHRASES[hold.side]}."
     )
 
 
@@ -126,5 +126,5 @@ def describe(root: Path, holds: Iterable[Hold]) -> str:
         sentences.append(f"To get them back, run `{restore_command(root, hold)}`.")
         if not hold.is_restored:
             run = release_command(root, hold.side)
-            sentences.append(f"To delete them {WHERE[hold.side]} too, run `{run}`.")
+            sentences.append(f"To delete them {SIDE_PHRASES[hold.side]} too, run `{run}`.")
     return " ".join(sentences)
