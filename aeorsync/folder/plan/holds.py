@@ -24,7 +24,7 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
 
 SIDE_PHRASES: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
-_OPPOSITE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
+_OPPOSITE_SIDE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
 
 
 def held_paths(ledger: Ledger) -> dict[Side, dict[str, bool]]:
@@ -111,7 +111,7 @@ def summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
     return (
-        f"{hold.count} of {hold.total} files were deleted {SIDE_PHRASES[_OPPOSITE[hold.side]]}{earlier}."
+        f"{hold.count} of {hold.total} files were deleted {SIDE_PHRASES[_OPPOSITE_SIDE[hold.side]]}{earlier}."
         f" That is over the limit of {hold.limit}, so they are kept {SIDE_PHRASES[hold.side]}."
     )
 
