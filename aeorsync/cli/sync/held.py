@@ -24,7 +24,7 @@ def held_facts(place: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
                 "restore": holds.restore_command(root, hold),
                 "release": None if hold.is_restored else holds.release_command(root, hold.side),
             }
-            for hold in holds.open_holds(ledger)
+            for hold in holds.unreleased_holds(ledger)
         ]
     return []
 

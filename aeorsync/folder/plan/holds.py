@@ -43,7 +43,7 @@ def unreleased_counts(ledger: Ledger) -> dict[Side, int]:
     return {side: count for side, count in counts.items() if count}
 
 
-def open_holds(ledger: Ledger) -> list[Hold]:
+def unreleased_holds(ledger: Ledger) -> list[Hold]:
     """Return the summaries of the sides that wait for the user."""
     counts, holds = unreleased_counts(ledger), ledger.journal.holds or []
     return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
