@@ -54,7 +54,7 @@ def stops(who: Synced) -> dict[Side, int]:
 
 def release(who: Synced, side: Side) -> None:
     with Ledger(who.ledger) as ledger:
-        assert holds.release(ledger, side)
+        assert holds.release_deletions(ledger, side)
 
 
 def delete_on_server(who: Person, path: str, **headers: str) -> None:

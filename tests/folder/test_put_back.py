@@ -141,7 +141,7 @@ def test_the_recommended_release_command_accepts_a_rolled_back_server(
         b.sync(PULL)
     assert holds.release_command(b.path, Side.LOCAL) in asked.value.message
     with Ledger(b.ledger) as ledger:
-        holds.release(ledger, Side.LOCAL)
+        holds.release_deletions(ledger, Side.LOCAL)
     b.sync(PULL)
     assert b.texts == {"x": "old"}
 

@@ -12,7 +12,7 @@ from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReas
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.plan.holds import release
+from aeorsync.folder.plan.holds import release_deletions
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.folder.stages.collect import ChangeCollector
@@ -204,7 +204,7 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
         assert a.held == ["one"]
         if then == "released":
             with Ledger(a.ledger) as ledger:
-                assert release(ledger, Side.LOCAL) == 1
+                assert release_deletions(ledger, Side.LOCAL) == 1
         else:
             _rename_on_server(a, f"{a.remote}-renamed", a.remote)
         await until(lambda: problems() == [])

@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import (
     Uploaded,
 )
 from aeorsync.folder.model.options import DeleteLimit, Options
-from aeorsync.folder.plan.holds import release
+from aeorsync.folder.plan.holds import release_deletions
 from aeorsync.folder.watch.watch import Watch
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -243,7 +243,7 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
         await arrives(b, held[0], "made anew")
         assert all((b.path / path).exists() for path in held)
         with Ledger(a.ledger) as ledger:
-            assert release(ledger, Side.REMOTE) == len(held) - 1
+            assert release_deletions(ledger, Side.REMOTE) == len(held) - 1
         await is_gone(b, *set(names[:28]) - {held[0]})
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 0)
@@ -268,7 +268,7 @@ async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
     await a.synced()
     await hold(a, "x")
     with Ledger(a.ledger) as ledger:
-        release(ledger, Side.REMOTE)
+        release_deletions(ledger, Side.REMOTE)
     assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
     assert (await a.synced()).deleted_remote == 1
 
@@ -281,7 +281,7 @@ async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     await b.synced()
     assert b.held == ["by a", "by b"]
     with Ledger(a.ledger) as ledger:
-        release(ledger, Side.REMOTE)
+        release_deletions(ledger, Side.REMOTE)
     await asyncio.to_thread(sync, a, b)
     assert a.names == b.names == []
 
@@ -297,7 +297,7 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 5)
             a.delete("photos")
-            assert release(ledger, Side.REMOTE) == 5
+            assert release_deletions(ledger, Side.REMOTE) == 5
             await is_gone(b, "build")
             await until(lambda: waiting(ledger) == 5)
         assert len(list((b.path / "photos").iterdir())) == 5

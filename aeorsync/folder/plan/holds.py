@@ -59,7 +59,7 @@ def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) ->
     }
 
 
-def release(ledger: Ledger, side: Side) -> int:
+def release_deletions(ledger: Ledger, side: Side) -> int:
     """Release the deletions that are held on one side now; return how many there are."""
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
