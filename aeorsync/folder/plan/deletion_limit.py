@@ -178,7 +178,7 @@ class DeletionGuard:
         """Stop the run. Deletions that the user has released are applied first."""
         message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
-        question = f"{holds.summary(summaries[0])}\nDelete them {holds.SIDE_PHRASES[first.side]} too?"
+        question = f"{holds.format_summary(summaries[0])}\nDelete them {holds.SIDE_PHRASES[first.side]} too?"
         released = {path for one in decisions for path in one.confirmed if self._stored_holds.get(path)}
         if self._options.dry_run or not released:
             self._raise_or_report(message, first.held, question)

@@ -107,7 +107,7 @@ def restore_command(root: Path, hold: Hold) -> str:
     return command_line("restore", root / hold.directory, "--at", at)
 
 
-def summary(hold: Hold) -> str:
+def format_summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
     return (
@@ -120,7 +120,7 @@ def describe(root: Path, holds: Iterable[Hold]) -> str:
     """Return what is held on each side and what to do about it; commands are in backticks."""
     sentences = []
     for hold in holds:
-        sentences.append(summary(hold))
+        sentences.append(format_summary(hold))
         if hold.is_restored:
             sentences.append("The server seems to have been restored since.")
         sentences.append(f"To get them back, run `{restore_command(root, hold)}`.")
