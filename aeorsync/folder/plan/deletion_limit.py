@@ -176,7 +176,7 @@ class DeletionGuard:
 
     def _stop_single_run(self, decisions: list[_SideDecision], summaries: list[Hold]) -> None:
         """Stop the run. Deletions that the user has released are applied first."""
-        message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
+        message = f"{holds.describe_holds(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
         question = f"{holds.format_summary(summaries[0])}\nDelete them {holds.SIDE_PHRASES[first.side]} too?"
         released = {path for one in decisions for path in one.confirmed if self._stored_holds.get(path)}
@@ -199,7 +199,7 @@ class DeletionGuard:
                 True  # the other half of a rename may be on its way
             )
         else:
-            message = holds.describe(self._context.root.path, summaries)
+            message = holds.describe_holds(self._context.root.path, summaries)
             self._context.report_problem(
                 "", ProblemReason.HELD, f"{message} Everything else is still synced"
             )

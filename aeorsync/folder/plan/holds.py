@@ -116,7 +116,7 @@ def format_summary(hold: Hold) -> str:
     )
 
 
-def describe(root: Path, holds: Iterable[Hold]) -> str:
+def describe_holds(root: Path, holds: Iterable[Hold]) -> str:
     """Return what is held on each side and what to do about it; commands are in backticks."""
     sentences = []
     for hold in holds:
