@@ -3,7 +3,7 @@
 changed locally     Everything is compared again (`has_new_rules`). Neither the remote changes
                     since the cursor nor a partial scan shows which paths are now included.
 changed remotely    Ignore files are downloaded before any other step in their directory
-                    (`prioritize`), so a new machine does not upload the ignored files.
+                    (`prioritize_ignore_files`), so a new machine does not upload the ignored files.
 in conflict         A path is ignored if any version ignores it (`Ignore.copies`).
 """
 
@@ -53,7 +53,7 @@ def has_new_rules(
     return True
 
 
-def prioritize(plan: Plan, ledger: Ledger) -> bool:
+def prioritize_ignore_files(plan: Plan, ledger: Ledger) -> bool:
     """Remove the steps that must wait for ignore files. Return whether any of those change."""
     incoming = [download.path for download in plan.downloads]
     incoming += [upload.path for upload in plan.uploads if upload.is_conflict]

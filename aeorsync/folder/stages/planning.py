@@ -203,7 +203,7 @@ class _PlanBuilder:
         plan = planner.finish()
         if self._options.restore is not None:
             restoring.restrict(self._context, self._options.restore, plan)
-        if not self._options.dry_run and ignore_files_first.prioritize(plan, self._ledger):
+        if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(plan, self._ledger):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
         if plan.uploads:
