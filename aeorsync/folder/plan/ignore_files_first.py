@@ -103,7 +103,7 @@ def _lacks_copies(ledger: Ledger, path: str, state: RemoteState | None) -> bool:
     )
 
 
-def copies(ledger: Ledger) -> tuple[str, ...]:
+def ignore_file_conflict_copies(ledger: Ledger) -> tuple[str, ...]:
     """Return the paths of the conflict copies of ignore files."""
     return tuple(
         path for path, copy in ledger.conflict_copies().items() if _is_ignore_file(copy.path)
