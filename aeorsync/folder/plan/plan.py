@@ -398,9 +398,9 @@ def _keep_needed_folders(plan: Plan) -> None:
         delete for delete in plan.remote_deletes if delete.path not in downloaded
     ]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in uploaded]
-    plan.downloads.sort(key=_path)
-    plan.uploads.sort(key=_path)
+    plan.downloads.sort(key=_path_sort_key)
+    plan.uploads.sort(key=_path_sort_key)
 
 
-def _path(step: Download | Upload) -> list[str]:
+def _path_sort_key(step: Download | Upload) -> list[str]:
     return step.path.split("/")
