@@ -51,7 +51,7 @@ def forget_missing(
     return True
 
 
-def restrict(context: PassContext, restore: RestorePass, plan: Plan) -> None:
+def restrict_plan(context: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
         for edit in plan.copy_edits:  # an ordinary dry run does not list conflict copies

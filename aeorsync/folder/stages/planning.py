@@ -202,7 +202,7 @@ class _PlanBuilder:
     def _finalize_plan(self, planner: Planner) -> Plan:
         plan = planner.finish()
         if self._options.restore is not None:
-            restoring.restrict(self._context, self._options.restore, plan)
+            restoring.restrict_plan(self._context, self._options.restore, plan)
         if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(plan, self._ledger):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
