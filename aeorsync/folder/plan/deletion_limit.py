@@ -229,7 +229,7 @@ class DeletionGuard:
 
     def _clear_holds_for_restore(self, restore: RestorePass) -> None:
         """End the holds on the restored paths, because the user requested these changes."""
-        restoring.keep_unseen(self._context, self._plan, self._version_status.never_seen)
+        restoring.protect_never_seen_files(self._context, self._plan, self._version_status.never_seen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 

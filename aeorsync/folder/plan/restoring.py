@@ -76,7 +76,7 @@ def restrict_plan(context: PassContext, restore: RestorePass, plan: Plan) -> Non
     }
 
 
-def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> None:
+def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """Keep the files whose version the server has never seen, while it may be another server.
 
     This is the one check of the guard that a restore needs: such a file has no other copy.
