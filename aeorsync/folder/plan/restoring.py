@@ -63,7 +63,7 @@ def restrict_plan(context: PassContext, restore: RestorePass, plan: Plan) -> Non
             context.report(Planned(edit.change.path, action))
         return
     if restore.step is RestoreStep.SAVE:
-        _keep_uploads(restore, plan)
+        _restrict_to_uploads(restore, plan)
     else:
         _keep_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
@@ -103,7 +103,7 @@ def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container
     plan.downloads = [step for step in plan.downloads if step.path not in kept]
 
 
-def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
+def _restrict_to_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads = [step for step in plan.uploads if _is_restored_or_ancestor(restore, step.path)]
     files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
     plan.remote_deletes = [
