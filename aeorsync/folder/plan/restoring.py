@@ -65,7 +65,7 @@ def restrict_plan(context: PassContext, restore: RestorePass, plan: Plan) -> Non
     if restore.step is RestoreStep.SAVE:
         _restrict_to_uploads(restore, plan)
     else:
-        _keep_downloads(restore, plan)
+        _restrict_to_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = {path for path in plan.conflict_updates if not _updates_copies(restore, path)}
     plan.state_updates = {
@@ -124,7 +124,7 @@ def _restrict_to_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.local_deletes = []
 
 
-def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
+def _restrict_to_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
     plan.downloads = [
         step for step in plan.downloads if _is_restored_or_ancestor(restore, step.path)
