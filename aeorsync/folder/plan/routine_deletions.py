@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import Side
 _CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox"))
 _CACHE_TAG: Final = "CACHEDIR.TAG"
 """Cargo, pytest and other tools mark their output directories with this file."""
-_PACK: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)")
+_GIT_PACK_PATTERN: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)")
 _PACKING_MS: Final = 600_000
 """How long after a pack has arrived the files that it replaces may be deleted."""
 _MAX_COPIES: Final = 8
@@ -96,10 +96,10 @@ def find_regenerable(
 
 def is_pack(path: str) -> bool:
     """Whether git replaces many small files by this one."""
-    return path.endswith((".pack", "packed-refs")) and _PACK.fullmatch(path) is not None
+    return path.endswith((".pack", "packed-refs")) and _GIT_PACK_PATTERN.fullmatch(path) is not None
 
 
 def packed_directories(paths: Iterable[str]) -> tuple[str, ...]:
     """Return the directories, with a final slash, whose files the packs among some paths hold."""
-    matches = filter(None, map(_PACK.fullmatch, paths))
+    matches = filter(None, map(_GIT_PACK_PATTERN.fullmatch, paths))
     return tuple({f"{found[1]}{found[2] or 'refs'}/" for found in matches})
