@@ -26,7 +26,7 @@ _CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox")
 _CACHE_TAG: Final = "CACHEDIR.TAG"
 """Cargo, pytest and other tools mark their output directories with this file."""
 _GIT_PACK_PATTERN: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)")
-_PACKING_MS: Final = 600_000
+_PACK_GRACE_PERIOD_MS: Final = 600_000
 """How long after a pack has arrived the files that it replaces may be deleted."""
 _MAX_COPIES: Final = 8
 """Maximum number of files with equal content that are searched for a renamed file."""
@@ -88,7 +88,7 @@ def find_regenerable(
 
     packed: tuple[str, ...] = ()
     if any(".git/" in path for path in deleted):
-        recent = ledger.recent.added_since(context.began_ns // 1_000_000 - _PACKING_MS)
+        recent = ledger.recent.added_since(context.began_ns // 1_000_000 - _PACK_GRACE_PERIOD_MS)
         packs = (path for path in (*written, *recent) if is_pack(path) and is_there(path))
         packed = packed_directories(packs)
     return {path for path in deleted if path.startswith(packed) or is_cache(local.parent(path))}
