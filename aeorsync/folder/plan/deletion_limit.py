@@ -221,7 +221,7 @@ class DeletionGuard:
                         synced.content, ALWAYS_ALLOWED_DELETIONS
                     )
                 )
-                if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
+                if routine_deletions.is_git_pack(path) or not held.keys().isdisjoint(copies):
                     self._context.remaining.needs_full_pass = True
                     return
 
@@ -390,7 +390,7 @@ class DeletionGuard:
         return [
             path
             for path, synced, kind in steps
-            if kind != Kind.DIRECTORY and (synced is None or routine_deletions.is_pack(path))
+            if kind != Kind.DIRECTORY and (synced is None or routine_deletions.is_git_pack(path))
         ]
 
     def _planned_moves(self, side: Side, deleted: dict[str, bytes]) -> dict[str, str]:

@@ -89,12 +89,12 @@ def find_regenerable(
     packed: tuple[str, ...] = ()
     if any(".git/" in path for path in deleted):
         recent = ledger.recent.added_since(context.began_ns // 1_000_000 - _PACK_GRACE_PERIOD_MS)
-        packs = (path for path in (*written, *recent) if is_pack(path) and is_there(path))
+        packs = (path for path in (*written, *recent) if is_git_pack(path) and is_there(path))
         packed = packed_directories(packs)
     return {path for path in deleted if path.startswith(packed) or is_cache(local.parent(path))}
 
 
-def is_pack(path: str) -> bool:
+def is_git_pack(path: str) -> bool:
     """Whether git replaces many small files by this one."""
     return path.endswith((".pack", "packed-refs")) and _GIT_PACK_PATTERN.fullmatch(path) is not None
 
