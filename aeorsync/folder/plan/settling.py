@@ -3,7 +3,7 @@
 ``cp -r``, ``tar`` and ``git clone`` write files in any order, so a secret may arrive before the
 ignore file that covers it. A directory is *new* if nothing in it was ever synced. It waits
 
-    while entries are added to it    until none was for `QUIET_S`, at most `MAX_S` in all
+    while entries are added to it    until none was for `QUIET_PERIOD_S`, at most `MAX_S` in all
     while a file in it is written    at most `MAX_WRITING_S` after the last entry was added
 
 A renamed directory, or one with synced entries that were moved into it, is no copy and does not
@@ -29,7 +29,7 @@ from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime.clock import WallClock
 
-QUIET_S: Final = 2.0
+QUIET_PERIOD_S: Final = 2.0
 MAX_WRITING_S: Final = 30.0
 MAX_S: Final = 600.0
 _NS: Final = 1_000_000_000
@@ -71,7 +71,7 @@ class GrowingDirectories:
                 is_strict = is_watching or top in self._waiting_since
                 wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
                 if top in self._waiting_since and not is_whole(top):
-                    wait = QUIET_S  # it may be growing elsewhere
+                    wait = QUIET_PERIOD_S  # it may be growing elsewhere
             if wait > 0 and not moves.any_moved_into(entries):
                 self._waiting_since.setdefault(top, now)
                 context.remaining.growing_directories[top] = wait
@@ -152,10 +152,10 @@ def _seconds_to_wait(
             with suppress(OSError):
                 changed.append(os.stat(folder, dir_fd=root.handle, follow_symlinks=False))
     # A time in the future comes from before the clock was set back.
-    latest = clock.now_ns() + QUIET_S * _NS
+    latest = clock.now_ns() + QUIET_PERIOD_S * _NS
     added = max((one.st_ctime_ns for one in changed if one.st_ctime_ns <= latest), default=0)
     written = max((one.ctime_ns for one in entries.values() if one.ctime_ns <= latest), default=0)
     last = max(added, written) if written - added < MAX_WRITING_S * _NS else added
     if not is_strict and last <= context.began_ns:
         return 0.0
-    return min(QUIET_S, QUIET_S + (last - context.began_ns) / _NS)
+    return min(QUIET_PERIOD_S, QUIET_PERIOD_S + (last - context.began_ns) / _NS)
