@@ -253,7 +253,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
 async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(settling, "MAX_S", 0.2)
+    monkeypatch.setattr(settling, "MAX_WAIT_S", 0.2)
     async with watched(a, b), asyncio.timeout(30):
         while not any(isinstance(event, Uploaded) for event in a.events):
             a.make(f"frames/{len(a.names)}")

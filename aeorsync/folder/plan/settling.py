@@ -3,7 +3,7 @@
 ``cp -r``, ``tar`` and ``git clone`` write files in any order, so a secret may arrive before the
 ignore file that covers it. A directory is *new* if nothing in it was ever synced. It waits
 
-    while entries are added to it    until none was for `QUIET_PERIOD_S`, at most `MAX_S` in all
+    while entries are added to it    until none was for `QUIET_PERIOD_S`, at most `MAX_WAIT_S` in all
     while a file in it is written    at most `MAX_WRITING_S` after the last entry was added
 
 A renamed directory, or one with synced entries that were moved into it, is no copy and does not
@@ -31,7 +31,7 @@ from aeorsync.runtime.clock import WallClock
 
 QUIET_PERIOD_S: Final = 2.0
 MAX_WRITING_S: Final = 30.0
-MAX_S: Final = 600.0
+MAX_WAIT_S: Final = 600.0
 _NS: Final = 1_000_000_000
 
 _Entries = dict[str, Fingerprint]
@@ -67,7 +67,7 @@ class GrowingDirectories:
         postponed, now = set[str](), clock.monotonic()
         for top, entries in directories.items():
             wait = 0.0
-            if now - self._waiting_since.get(top, now) < MAX_S:
+            if now - self._waiting_since.get(top, now) < MAX_WAIT_S:
                 is_strict = is_watching or top in self._waiting_since
                 wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
                 if top in self._waiting_since and not is_whole(top):
