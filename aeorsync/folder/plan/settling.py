@@ -32,7 +32,7 @@ from aeorsync.runtime.clock import WallClock
 QUIET_PERIOD_S: Final = 2.0
 MAX_WRITING_S: Final = 30.0
 MAX_WAIT_S: Final = 600.0
-_NS: Final = 1_000_000_000
+_NS_PER_SECOND: Final = 1_000_000_000
 
 _Entries = dict[str, Fingerprint]
 
@@ -152,10 +152,10 @@ def _seconds_to_wait(
             with suppress(OSError):
                 changed.append(os.stat(folder, dir_fd=root.handle, follow_symlinks=False))
     # A time in the future comes from before the clock was set back.
-    latest = clock.now_ns() + QUIET_PERIOD_S * _NS
+    latest = clock.now_ns() + QUIET_PERIOD_S * _NS_PER_SECOND
     added = max((one.st_ctime_ns for one in changed if one.st_ctime_ns <= latest), default=0)
     written = max((one.ctime_ns for one in entries.values() if one.ctime_ns <= latest), default=0)
-    last = max(added, written) if written - added < MAX_WRITING_S * _NS else added
+    last = max(added, written) if written - added < MAX_WRITING_S * _NS_PER_SECOND else added
     if not is_strict and last <= context.began_ns:
         return 0.0
-    return min(QUIET_PERIOD_S, QUIET_PERIOD_S + (last - context.began_ns) / _NS)
+    return min(QUIET_PERIOD_S, QUIET_PERIOD_S + (last - context.began_ns) / _NS_PER_SECOND)
