@@ -62,7 +62,7 @@ class GrowingDirectories:
                 ancestor in scanned for ancestor in local.path_and_ancestors(top)
             )
 
-        directories = _by_new_directory(context.ledger, local_changes)
+        directories = _group_by_new_directory(context.ledger, local_changes)
         moves = _MoveDetector(context.root, local_changes if directories else {})
         postponed, now = set[str](), clock.monotonic()
         for top, entries in directories.items():
@@ -115,7 +115,7 @@ class _MoveDetector:
         ) or not self._ids.isdisjoint(directory_ids.read_ids(self._root, folders).values())
 
 
-def _by_new_directory(
+def _group_by_new_directory(
     ledger: Ledger, local_changes: Mapping[str, LocalChange]
 ) -> dict[str, _Entries]:
     """Return the new entries of each outermost new directory, the directory itself included."""
