@@ -56,7 +56,7 @@ TrashedVersion = tuple[str, str]
 
 _NO_VERSION: Final[TrashedVersion] = "", ""
 """Used for directories, and for git's bookkeeping files in a deleted repository."""
-_TOO_MANY: Final = (
+_TOO_MANY_MESSAGE: Final = (
     "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
     " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
     " them here too, sync again after `{release}`"
@@ -322,7 +322,7 @@ class StaleCopyFinder:
                 stale = {}
             elif self._may_delete_local and not self._is_confirmed_by_user(files):
                 release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
-                message = _TOO_MANY.format(**counts, release=release)
+                message = _TOO_MANY_MESSAGE.format(**counts, release=release)
                 if not options.dry_run:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
