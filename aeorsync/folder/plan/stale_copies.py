@@ -61,7 +61,7 @@ _TOO_MANY_MESSAGE: Final = (
     " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
     " them here too, sync again after `{release}`"
 )
-_REFILLING: Final = "uploading {count} of {known} files again that were deleted on the server"
+_REFILLING_MESSAGE: Final = "uploading {count} of {known} files again that were deleted on the server"
 _REMOVED: Final = (
     "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
     " content. To get {which} back: {command}"
@@ -318,7 +318,7 @@ class StaleCopyFinder:
         files = {path for path in stale if _is_leaf(self._local_changes[path])}
         if counts := files and self._counts_if_over_limit(files):
             if options.direction is Direction.PUSH:
-                context.report(Noted("", _REFILLING.format_map(counts)))
+                context.report(Noted("", _REFILLING_MESSAGE.format_map(counts)))
                 stale = {}
             elif self._may_delete_local and not self._is_confirmed_by_user(files):
                 release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
