@@ -62,7 +62,7 @@ _TOO_MANY_MESSAGE: Final = (
     " them here too, sync again after `{release}`"
 )
 _REFILLING_MESSAGE: Final = "uploading {count} of {known} files again that were deleted on the server"
-_REMOVED: Final = (
+_REMOVED_MESSAGE: Final = (
     "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
     " content. To get {which} back: {command}"
 )
@@ -398,7 +398,7 @@ def report_removed(context: PassContext) -> None:
     if removed:
         at, version = ended[removed[0]]
         context.report(
-            _make_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version))
+            _make_notice(_REMOVED_MESSAGE, removed, ("aeorsync", "restore", at, "--version", version))
         )
 
 
