@@ -66,7 +66,7 @@ _REMOVED_MESSAGE: Final = (
     "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
     " content. To get {which} back: {command}"
 )
-_PURGED: Final = (
+_PURGED_MESSAGE: Final = (
     "{what} purged on the server, or old versions were, and this folder uploads its copy again. To"
     " remove {which} for good, also from this folder: {command}"
 )
@@ -376,7 +376,7 @@ class StaleCopyFinder:
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
         for text, flags, some in (
-            (_PURGED, (), [path for path in files if not self._rows.get(path)]),
+            (_PURGED_MESSAGE, (), [path for path in files if not self._rows.get(path)]),
             (_PURGED_CONFLICT, ("--old-versions",), list(filter(self._rows.get, files))),
         ):
             if some:
