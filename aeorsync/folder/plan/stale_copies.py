@@ -70,7 +70,7 @@ _PURGED_MESSAGE: Final = (
     "{what} purged on the server, or old versions were, and this folder uploads its copy again. To"
     " remove {which} for good, also from this folder: {command}"
 )
-_PURGED_CONFLICT: Final = (
+_PURGED_CONFLICT_MESSAGE: Final = (
     "{what} purged on the server, or only old versions were. This folder uploads its different"
     " copy as a conflict. If {which} has the purged content, resolve the conflict and then run:"
     " {command}"
@@ -377,7 +377,7 @@ class StaleCopyFinder:
         files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
         for text, flags, some in (
             (_PURGED_MESSAGE, (), [path for path in files if not self._rows.get(path)]),
-            (_PURGED_CONFLICT, ("--old-versions",), list(filter(self._rows.get, files))),
+            (_PURGED_CONFLICT_MESSAGE, ("--old-versions",), list(filter(self._rows.get, files))),
         ):
             if some:
                 command = "aeorsync", "purge", self._context.scope.absolute(some[0]), *flags
