@@ -110,7 +110,7 @@ class StaleCopyFinder:
         edited = [
             path
             for path, change in self._local_changes.items()
-            if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
+            if self._rows.get(path) == b"" and change.synced and _is_file_or_symlink(change)
         ]
         deleted = await self._look_up_deleted(
             [*new, *edited, *(self._conflicting_new_files() if is_fresh else ())]
@@ -294,7 +294,7 @@ class StaleCopyFinder:
         spared: set[str] = set()
         for directory, paths in inside.items():
             others = {
-                one for one in paths if one not in stale and _is_leaf(self._local_changes[one])
+                one for one in paths if one not in stale and _is_file_or_symlink(self._local_changes[one])
             }
             if local.join(directory, "HEAD") not in stale:
                 objects = local.join(directory, "objects")
@@ -315,7 +315,7 @@ class StaleCopyFinder:
     def _record_stale_copies(self, stale: Mapping[str, TrashedVersion]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
         context, options = self._context, self._options
-        files = {path for path in stale if _is_leaf(self._local_changes[path])}
+        files = {path for path in stale if _is_file_or_symlink(self._local_changes[path])}
         if counts := files and self._counts_if_over_limit(files):
             if options.direction is Direction.PUSH:
                 context.report(Noted("", _REFILLING_MESSAGE.format_map(counts)))
@@ -351,7 +351,7 @@ class StaleCopyFinder:
             _synced_state(self._local_changes[path]).content not in arriving for path in files
         )
         new = {
-            path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)
+            path for path, one in self._local_changes.items() if not one.synced and _is_file_or_symlink(one)
         }
         synced = self._context.ledger.count_files()
         has_shared = bool(synced or new & remote_states.keys()) or count < len(files)
@@ -374,7 +374,7 @@ class StaleCopyFinder:
         return [path for path in paths if private.isdisjoint(_ancestor_paths(path))]
 
     def _report_purged(self, paths: list[str]) -> None:
-        files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
+        files = [path for path in paths if _is_file_or_symlink(self._local_changes.get(path))]
         for text, flags, some in (
             (_PURGED_MESSAGE, (), [path for path in files if not self._rows.get(path)]),
             (_PURGED_CONFLICT_MESSAGE, ("--old-versions",), list(filter(self._rows.get, files))),
@@ -414,7 +414,7 @@ def _ancestor_paths(path: str) -> tuple[str, ...]:
     return *local.path_and_ancestors(local.parent(path)), ""
 
 
-def _is_leaf(change: LocalChange | None) -> bool:
+def _is_file_or_symlink(change: LocalChange | None) -> bool:
     """Whether a file or symlink is there."""
     return (
         change is not None and change.fingerprint is not None and not is_folder(change.fingerprint)
