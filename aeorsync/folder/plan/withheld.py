@@ -33,7 +33,7 @@ from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.scan import Scan
 
-Texts: TypeAlias = Mapping[str, Sequence[str]]
+IgnoreFileTexts: TypeAlias = Mapping[str, Sequence[str]]
 """The versions of each directory's ignore file; there are several during a conflict."""
 
 _MESSAGE: Final = (
@@ -45,7 +45,7 @@ _MESSAGE: Final = (
 class _StoredRules:
     """Ignore rules that come from stored texts instead of the disk."""
 
-    def __init__(self, texts: Texts, options: Ignore | None = None) -> None:
+    def __init__(self, texts: IgnoreFileTexts, options: Ignore | None = None) -> None:
         self._texts = texts
         self._rules = {"": (options or Ignore.parse()).with_texts(texts.get("", ()))}
         self._ignored: dict[str, str] = {}
@@ -139,7 +139,7 @@ class WithheldFinder:
                     self._journal.withheld.remove(self._find_obsolete_records(recorded, {*withheld.values()}))
         return withheld
 
-    def _no_longer_ignored(self, accepted: Texts, *, is_full: bool) -> set[str]:
+    def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
         """Return the outermost new paths that the accepted rules ignore."""
         # During a restore, a local change of an ignore file may be part of the damage.
         trusts_own_changes = is_full and self._options.restore is None
@@ -159,7 +159,7 @@ class WithheldFinder:
                 outermost.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
         return {path for path in outermost if path is not None}
 
-    def _with_own_changes(self, accepted: Texts) -> Texts:
+    def _with_own_changes(self, accepted: IgnoreFileTexts) -> IgnoreFileTexts:
         """Return the accepted rules with those changes that the user has made here."""
         changed = [
             folder
@@ -195,7 +195,7 @@ class WithheldFinder:
         ids = directory_ids.read_ids(self._context.root, {*parents.values()}) if parents else {}
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 
-    def _accept_current_rules(self, accepted: Texts) -> None:
+    def _accept_current_rules(self, accepted: IgnoreFileTexts) -> None:
         gone = [one for one in accepted.keys() - self._current_texts.keys() if not self._is_unread(one)]
         self._journal.accepted_rules.remove(gone)
         self._journal.accepted_rules.update(self._current_texts)
