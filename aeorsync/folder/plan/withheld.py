@@ -221,7 +221,7 @@ class WithheldFinder:
         return not self._unread.isdisjoint(local.path_and_ancestors(path))
 
 
-def report(context: PassContext, recorded: Iterable[str]) -> None:
+def report_withheld(context: PassContext, recorded: Iterable[str]) -> None:
     """Report withheld paths, each with the command that releases it."""
     for path in sorted(set(recorded)):
         target = str(context.root.path.absolute() / path)

@@ -105,7 +105,7 @@ class _PlanBuilder:
         plan = self._finalize_plan(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             not_uploaded = planner.skipped & withheld_paths.keys()
-            withheld.report(self._context, (withheld_paths[path] for path in not_uploaded))
+            withheld.report_withheld(self._context, (withheld_paths[path] for path in not_uploaded))
         return PlanResult(plan, skipped, own_data)
 
     def _add_remote_changes(
