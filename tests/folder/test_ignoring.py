@@ -46,7 +46,7 @@ def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: 
     sync(a, b, a)
     assert ("skip.log" in b.names, "own.log" in a.names) == (True, False)
     with Ledger(b.ledger) as ledger:
-        withheld.release(ledger, "own.log")
+        withheld.release_withheld(ledger, "own.log")
     sync(b, a)
     assert are_equal(a, b)
     assert "own.log" in a.names

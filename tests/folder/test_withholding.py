@@ -43,7 +43,7 @@ def leaked(who: Person) -> list[str]:
 
 def release(who: Person, path: str) -> list[str]:
     with Ledger(who.ledger) as ledger:
-        return withheld.release(ledger, path)
+        return withheld.release_withheld(ledger, path)
 
 
 CHANGES = {

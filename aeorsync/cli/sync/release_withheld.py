@@ -27,7 +27,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
             inner = "/".join(path.relative_to(note.local).parts)
             with Ledger(place.ledger) as ledger:
                 _refuse_part_of_directory(ledger, inner)
-                for one in withheld.release(ledger, inner):
+                for one in withheld.release_withheld(ledger, inner):
                     released[Path(note.local, one)] = place.is_running
     if not released:
         reason = f"nothing is withheld at or below {redact(str(path))}, so nothing was changed"

@@ -230,7 +230,7 @@ def report_withheld(context: PassContext, recorded: Iterable[str]) -> None:
         context.report_problem(path, ProblemReason.WITHHELD, text)
 
 
-def release(ledger: Ledger, path: str) -> list[str]:
+def release_withheld(ledger: Ledger, path: str) -> list[str]:
     """Allow the upload of what is withheld at or below a path; return these paths. Blocking."""
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
