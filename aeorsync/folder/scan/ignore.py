@@ -51,7 +51,7 @@ from aeorsync.runtime import private_marker
 from aeorsync.runtime.disk import encryption, leases
 
 FILE_NAME: Final = ".aeorsyncignore"
-MAX_FILE: Final = 1 << 20
+MAX_FILE_SIZE: Final = 1 << 20
 """Maximum size of an ignore file in bytes."""
 _RULES_VERSION: Final = b"4"
 """Change this whenever the scan starts to interpret the same patterns differently."""
@@ -404,7 +404,7 @@ def _read(folder: Directory, name: str) -> bytes | None:
             if leases.is_open_for_writing(handle):
                 message = "a program is writing it; save and close it there"
                 raise _UnreadableRulesError(ProblemReason.CHANGING, message)
-            data = os.pread(handle, MAX_FILE + 1, 0)
+            data = os.pread(handle, MAX_FILE_SIZE + 1, 0)
     except FileNotFoundError:
         return None
     except EntryChangedError as error:
@@ -416,7 +416,7 @@ def _read(folder: Directory, name: str) -> bytes | None:
     except OSError as error:
         message = f"it cannot be read ({error.strerror or error}); check the disk"
         raise _UnreadableRulesError(ProblemReason.DISK, message) from error
-    if len(data) > MAX_FILE:
-        message = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
+    if len(data) > MAX_FILE_SIZE:
+        message = f"it is longer than {MAX_FILE_SIZE >> 10} KiB; make it shorter"
         raise _UnreadableRulesError(ProblemReason.UNREADABLE, message)
     return data

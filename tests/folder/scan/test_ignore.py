@@ -5,7 +5,7 @@ import time
 import pytest
 
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE, Ignore, Selection
+from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE_SIZE, Ignore, Selection
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
 from tests.support.folders import World
 
@@ -96,7 +96,7 @@ UNCLEAR = {
     "cut in UTF-16": PATTERNS.encode("utf-16")[:-1],
     "with line ends of old Macs": b"*.log\rbuild/\r",
     "with NUL bytes": b"*.log\n\0\0\0\0",
-    "too long": b"#" * (MAX_FILE + 1),
+    "too long": b"#" * (MAX_FILE_SIZE + 1),
     "too many": b"a\n" * 20_000,
     "too many stars": (b"?*" * 400 + b"\n") * 1500,
     "a line too long": b"x" * 60_000,
