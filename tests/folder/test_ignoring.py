@@ -17,7 +17,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.scan import program_files
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from tests.folder.stories import (
     PULL,
     Make,
@@ -30,19 +30,19 @@ from tests.folder.stories import (
     watched,
 )
 
-WHOLE = Options(direction=Direction.PULL, exclude=(FILE_NAME,))
+WHOLE = Options(direction=Direction.PULL, exclude=(IGNORE_FILE_NAME,))
 """Options for a client that downloads everything, because it excludes the ignore files."""
 
 
 def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: Person) -> None:
-    a.write(FILE_NAME, "*.log\n")
+    a.write(IGNORE_FILE_NAME, "*.log\n")
     share(a, b, "keep.txt", "skip.log")
     share(b, a, "own.log")
     assert (a.names, b.names) == (
-        [FILE_NAME, "keep.txt", "skip.log"],
-        [FILE_NAME, "keep.txt", "own.log"],
+        [IGNORE_FILE_NAME, "keep.txt", "skip.log"],
+        [IGNORE_FILE_NAME, "keep.txt", "own.log"],
     )
-    a.write(FILE_NAME, "")
+    a.write(IGNORE_FILE_NAME, "")
     sync(a, b, a)
     assert ("skip.log" in b.names, "own.log" in a.names) == (True, False)
     with Ledger(b.ledger) as ledger:
@@ -55,22 +55,22 @@ def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: 
 def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
     a: Person, b: Person, c: Person, person: Make
 ) -> None:
-    a.write(FILE_NAME, "*.key\n")
-    a.write(f"d/{FILE_NAME}", "secret/\n")
+    a.write(IGNORE_FILE_NAME, "*.key\n")
+    a.write(f"d/{IGNORE_FILE_NAME}", "secret/\n")
     a.sync()
     b.make("my.key", "d/secret/words", "d/plain")
     assert not b.sync().problems
     assert on_server(person, WHOLE) == {"d", "d/plain"}
     c.sync(PULL)
-    assert c.names == [FILE_NAME, "d", f"d/{FILE_NAME}", "d/plain"]
+    assert c.names == [IGNORE_FILE_NAME, "d", f"d/{IGNORE_FILE_NAME}", "d/plain"]
     assert b.read("d/secret/words") == "d/secret/words"
 
 
 def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
     a: Person, b: Person, person: Make
 ) -> None:
-    a.write(FILE_NAME, "*.log\n")
-    b.write(FILE_NAME, "*.key\n")
+    a.write(IGNORE_FILE_NAME, "*.log\n")
+    b.write(IGNORE_FILE_NAME, "*.key\n")
     a.make("plain", "my.log", "my.key")
     b.make("plain", "my.key")
     for who in (b, a, b):
@@ -83,11 +83,11 @@ def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
 
 
 async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b: Person) -> None:
-    a.write(FILE_NAME, "build/\n")
+    a.write(IGNORE_FILE_NAME, "build/\n")
     a.make("build/deep/x", "docs/y")
     await a.synced()
     async with watched(a, b):
-        a.write(FILE_NAME, "docs/\n")
+        a.write(IGNORE_FILE_NAME, "docs/\n")
         await arrives(b, "build/deep/x", "build/deep/x")
         a.write("build/deep/x", "2")
         await arrives(b, "build/deep/x", "2")
@@ -98,7 +98,7 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
         await arrives(a, "build/z", "build/z")
     await asyncio.to_thread(sync, a, b)
     assert (a.read("docs/y"), "docs/y" in b.names) == ("2", False)
-    a.write(FILE_NAME, "")
+    a.write(IGNORE_FILE_NAME, "")
     await asyncio.to_thread(sync, a, b)
     assert b.read("docs/y") == "2" or a.copies
 
@@ -113,7 +113,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
         # As if the same patterns had meant `late` then, and mean `kept` now.
         with Ledger(who.ledger) as ledger:
             ledger.journal.patterns_digest, ledger.journal.ignore_files = "", None
-        who.write(FILE_NAME, "kept/\n")
+        who.write(IGNORE_FILE_NAME, "kept/\n")
     a.delete("kept/x")
     for who in (a, b, a):
         assert not who.sync().failures
@@ -126,29 +126,29 @@ def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
     a: Person, b: Person
 ) -> None:
     share(a, b, "x")
-    a.write(FILE_NAME, "café.txt\n".encode("latin-1"))
+    a.write(IGNORE_FILE_NAME, "café.txt\n".encode("latin-1"))
     a.write("café.txt", "secret")
     a.delete("x")
     (problem,) = a.sync().problems
     assert (problem.path, problem.why) == ("", ProblemReason.UNREADABLE)
-    assert f"{FILE_NAME}: line 1" in problem.message
+    assert f"{IGNORE_FILE_NAME}: line 1" in problem.message
     assert "UTF-8" in problem.message
     b.sync()
     assert b.read("x") == "x"
-    b.write(FILE_NAME, "café.txt\n")
+    b.write(IGNORE_FILE_NAME, "café.txt\n")
     b.sync()
     assert not a.sync().problems
     b.sync()
-    assert b.names == [FILE_NAME]
+    assert b.names == [IGNORE_FILE_NAME]
 
 
 def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(a: Person, b: Person) -> None:
     b.options = PULL
-    b.write(FILE_NAME, "x\n")
+    b.write(IGNORE_FILE_NAME, "x\n")
     share(a, b, "x/1")
-    assert b.names == [FILE_NAME]
-    b.write(FILE_NAME, "")
-    b.look(ScanScope("local", frozenset({FILE_NAME}), remote=False))
+    assert b.names == [IGNORE_FILE_NAME]
+    b.write(IGNORE_FILE_NAME, "")
+    b.look(ScanScope("local", frozenset({IGNORE_FILE_NAME}), remote=False))
     assert b.read("x/1") == "x/1"
     with Ledger(b.ledger) as ledger:
         assert set(ledger.journal.ignore_files or ()) == {""}
@@ -204,17 +204,17 @@ def test_files_synced_before_being_ignored_survive_deletion_of_their_directory(
 
 
 def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person) -> None:
-    a.write(FILE_NAME, "*.log\n")
-    a.write(f"d/{FILE_NAME}", "!*.log\n")
+    a.write(IGNORE_FILE_NAME, "*.log\n")
+    a.write(f"d/{IGNORE_FILE_NAME}", "!*.log\n")
     share(a, b, "d/e/1.log")
     a.delete("d")
     sync(a, b)
-    assert a.names == [FILE_NAME]
+    assert a.names == [IGNORE_FILE_NAME]
 
 
 def test_newly_ignored_files_are_not_deleted_with_their_directory(a: Person, b: Person) -> None:
     share(a, b, "d/1.raw")
-    a.write(f"d/{FILE_NAME}", "*.raw\n")
+    a.write(f"d/{IGNORE_FILE_NAME}", "*.raw\n")
     a.sync()
     a.delete("d")
     sync(a, b)
@@ -234,21 +234,21 @@ async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
 def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
     a: Person, b: Person
 ) -> None:
-    a.write(FILE_NAME, "*.o")
+    a.write(IGNORE_FILE_NAME, "*.o")
     share(a, b, "d/e/x")
     b.make("d/e/y.o")
     a.delete("d")
     sync(a, b)
     b.delete("d/e/y.o")
     b.look(ScanScope("local", frozenset({"d/e/y.o"}), remote=False))
-    assert b.names == [FILE_NAME]
+    assert b.names == [IGNORE_FILE_NAME]
 
 
 def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
     a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
     share(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
     assert b.held == ["x.lock"]
-    a.write(FILE_NAME, "!*.swp\n")
+    a.write(IGNORE_FILE_NAME, "!*.swp\n")
     sync(a, b)
     assert b.read(".x.txt.swp") == ".x.txt.swp"
 
@@ -256,7 +256,7 @@ def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Per
 async def test_the_watcher_drops_the_rules_of_a_project_that_was_moved_aside(
     a: Person, b: Person
 ) -> None:
-    a.write(f"site/{FILE_NAME}", "public/\n")
+    a.write(f"site/{IGNORE_FILE_NAME}", "public/\n")
     a.make("site/public/old", "site/index")
     async with watched(a, b):
         a.move("site", "site-old")
@@ -289,7 +289,7 @@ def test_system_files_emacs_locks_and_browser_downloads_are_ignored_by_default(
     (a.path / ".#x").symlink_to("ada@laptop.1234")
     share(a, b, "x", "._directory/y")
     assert b.names == ["._directory", "._directory/y", "x"]
-    a.write(FILE_NAME, "!desktop.ini\n")
+    a.write(IGNORE_FILE_NAME, "!desktop.ini\n")
     sync(a, b)
     assert b.read("desktop.ini") == "desktop.ini"
 
@@ -364,7 +364,7 @@ def test_the_server_keeps_resource_forks_and_files_that_only_begin_like_them(
 
 def make_private_folder(who: Person, path: str) -> None:
     root, marker = f"/files{who.remote}/{path}", {"content-type": layout.MARKER_TYPE}
-    who.ask("PUT", f"{root}{layout.SUFFIX}/{FILE_NAME}", content=b"*\n")
+    who.ask("PUT", f"{root}{layout.SUFFIX}/{IGNORE_FILE_NAME}", content=b"*\n")
     who.ask("PUT", f"{root}{layout.SUFFIX}/{layout.KDF}", content=b"{}")
     who.ask("PUT", root, content=layout.MARKER_CONTENT, headers=marker)
 

@@ -14,7 +14,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.holds import release_deletions
 from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.folder.watch.triggers import PassTriggers
 from tests.folder.stories import (
@@ -40,7 +40,7 @@ def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Perso
 
 def test_ignored_paths_do_not_count_as_waiting(a: Person, b: Person) -> None:
     share(a, b, "x.log", "build/x", "kept")
-    a.write(FILE_NAME, "*.log\nbuild/\n")
+    a.write(IGNORE_FILE_NAME, "*.log\nbuild/\n")
     sync(a, b, a, b)
     assert a.status().waiting == b.status().waiting == 0
 

@@ -13,13 +13,13 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
 from aeorsync.folder.sync_pass import SyncPass
 from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, watched
 from tests.support.loops import until
 
-RULES = f"shop/{FILE_NAME}"
+RULES = f"shop/{IGNORE_FILE_NAME}"
 WITHHELD = [("shop/.env", ProblemReason.WITHHELD), ("shop/build", ProblemReason.WITHHELD)]
 
 
@@ -105,7 +105,7 @@ def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_chang
     a.move("shop", "store")
     sync(a, b)
     b.delete("shop/build")
-    b.write(FILE_NAME, "*.log\n")
+    b.write(IGNORE_FILE_NAME, "*.log\n")
     assert told(b.sync().failures) == WITHHELD[:1]
     b.make("shop/build/new", "saved")
     b.move("saved", "shop/.env")
@@ -129,10 +129,10 @@ def test_a_file_that_is_ignored_again_is_no_longer_withheld(a: Person, b: Person
 def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: Person) -> None:
     a.make("config", "same")
     sync(a, b)
-    a.write(FILE_NAME, "config\nsame\n")
+    a.write(IGNORE_FILE_NAME, "config\nsame\n")
     sync(a, b)
     b.write("config", "secret")
-    a.write(FILE_NAME, "")
+    a.write(IGNORE_FILE_NAME, "")
     a.sync()
     assert told(b.sync().failures) == [("config", ProblemReason.WITHHELD)]
     a.sync()
@@ -213,7 +213,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
     async with watched(a, b):
         a.make("shop/.env", "shop/build/x", "later")
         await arrives(b, "later", "later")
-        a.write(f"shop/sub/{FILE_NAME}", "*.o\n")  # causes a full pass
+        a.write(f"shop/sub/{IGNORE_FILE_NAME}", "*.o\n")  # causes a full pass
         a.make("last")
         await arrives(b, "last", "last")
         assert [event for event in a.events if isinstance(event, Waiting)][-1].paths

@@ -15,7 +15,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 
 
 def has_new_rules(
@@ -41,7 +41,7 @@ def has_new_rules(
             if not needs_listing:
                 journal.cursor = None
         return not needs_listing
-    named = {local.parent(path) for path in paths if local.name(path) == FILE_NAME}
+    named = {local.parent(path) for path in paths if local.name(path) == IGNORE_FILE_NAME}
     # An ignore file is also gone if its folder, or one above it, was moved or deleted.
     is_gone = any(
         folder in named or not paths.isdisjoint(local.path_and_ancestors(folder))
@@ -111,4 +111,4 @@ def ignore_file_conflict_copies(ledger: Ledger) -> tuple[str, ...]:
 
 
 def _is_ignore_file(path: str) -> bool:
-    return path.rpartition("/")[2] == FILE_NAME
+    return path.rpartition("/")[2] == IGNORE_FILE_NAME

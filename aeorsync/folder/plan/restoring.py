@@ -22,7 +22,7 @@ from aeorsync.folder.model.events import Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 
 
 def forget_missing(
@@ -160,6 +160,6 @@ def _is_restored_or_ancestor(restore: RestorePass, path: str) -> bool:
 
 def _is_relevant_ignore_file(restore: RestorePass, path: str) -> bool:
     """Whether a path is an ignore file that applies to something that is restored."""
-    if local.name(path) != FILE_NAME or path in restore.unrestorable:
+    if local.name(path) != IGNORE_FILE_NAME or path in restore.unrestorable:
         return False
     return _is_restored_path(restore, path) or local.is_inside(restore.path, local.parent(path))

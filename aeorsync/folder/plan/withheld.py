@@ -30,7 +30,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
 from aeorsync.folder.scan.scan import Scan
 
 IgnoreFileTexts: TypeAlias = Mapping[str, Sequence[str]]
@@ -172,7 +172,7 @@ class WithheldFinder:
         before = _StoredRules(accepted, Ignore.parse(self._options.include, self._options.exclude))
         ids = directory_ids.read_ids(self._context.root, changed)
         for folder in changed:
-            path = local.join(folder, FILE_NAME)
+            path = local.join(folder, IGNORE_FILE_NAME)
             # Nobody else can have edited an ignore file that is not synced.
             is_own = path in self._local_changes or before.outermost_ignored(path, is_folder=False)
             was = directory_ids.stored_directory_id(self._context.ledger.synced_state(folder))
@@ -226,7 +226,7 @@ def report_withheld(context: PassContext, recorded: Iterable[str]) -> None:
     for path in sorted(set(recorded)):
         target = str(context.root.path.absolute() / path)
         command = shlex.join(["aeorsync", "sync", "release", "--withheld", target])
-        text = _MESSAGE.format(file=FILE_NAME, command=local.printable(command))
+        text = _MESSAGE.format(file=IGNORE_FILE_NAME, command=local.printable(command))
         context.report_problem(path, ProblemReason.WITHHELD, text)
 
 

@@ -50,7 +50,7 @@ from aeorsync.folder.scan.patterns import Patterns
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.disk import encryption, leases
 
-FILE_NAME: Final = ".aeorsyncignore"
+IGNORE_FILE_NAME: Final = ".aeorsyncignore"
 MAX_FILE_SIZE: Final = 1 << 20
 """Maximum size of an ignore file in bytes."""
 _RULES_VERSION: Final = b"4"
@@ -254,7 +254,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of the folder's own ignore file."""
         only, excluded = None, self.excluded
         try:
-            data = _read(folder, FILE_NAME)
+            data = _read(folder, IGNORE_FILE_NAME)
             if data is None:
                 return self
             levels = (_PatternLevel(self._compile_patterns(folder.path, data)), *self.levels)
@@ -270,7 +270,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
             # upload ignored files.
-            only = "" if error.why is ProblemReason.CHANGING else FILE_NAME
+            only = "" if error.why is ProblemReason.CHANGING else IGNORE_FILE_NAME
         self.files[folder.path] = digest.hex()
         self.texts[folder.path] = texts
         where = content_hash(folder.path.encode())
@@ -296,7 +296,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def _report_problem(self, folder: str, why: ProblemReason, message: str) -> None:
         """Report a problem with a directory's ignore file as a problem of the directory."""
-        shown = local.printable(local.join(folder, FILE_NAME))
+        shown = local.printable(local.join(folder, IGNORE_FILE_NAME))
         self.on_problem(Problem(local.printable(folder), why, shown + message))
 
     def _compile_patterns(self, folder: str, data: bytes) -> Patterns:

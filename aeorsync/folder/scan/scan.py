@@ -54,7 +54,7 @@ from aeorsync.folder.model.local import (
     SyncedState,
 )
 from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, StatFields
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -603,7 +603,7 @@ class DirectoryComparison:
             if rules.ignores(name, is_folder=True):
                 return lambda *_: False
             rules, path = rules.for_subdirectory(name, None), local.join(path, name)
-            if self._ledger.synced_state(local.join(path, FILE_NAME)) is not None:
+            if self._ledger.synced_state(local.join(path, IGNORE_FILE_NAME)) is not None:
                 # Its ignore file is gone too, and may have re-included the synced paths.
                 return lambda *_: True
         return lambda name, is_folder: rules.includes(name, is_folder=is_folder)

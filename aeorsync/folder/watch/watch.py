@@ -39,7 +39,7 @@ from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.scan.ignore import FILE_NAME
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.disk import inotify
 from aeorsync.runtime.disk.inotify import Event, Mask
@@ -224,7 +224,7 @@ class InotifyFeed:
             may_be_read_now = mask & Mask.ATTRIB and path not in self._watch_ids
             if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
                 self._watch_tree(path)
-        elif local.name(path) == FILE_NAME:
+        elif local.name(path) == IGNORE_FILE_NAME:
             # Directories that were ignored may be included now.
             self._is_ignored = self._rules()
             self._watch_tree(local.parent(path))

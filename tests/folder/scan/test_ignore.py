@@ -5,7 +5,7 @@ import time
 import pytest
 
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE_SIZE, Ignore, Selection
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, Selection
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
 from tests.support.folders import World
 
@@ -16,20 +16,20 @@ def tree(world: World) -> None:
 
 
 def test_patterns_apply_recursively_and_deeper_ignore_files_win(world: World) -> None:
-    (world.path / FILE_NAME).write_text("*.log\n/build/\n")
-    (world.path / "a/b" / FILE_NAME).write_text("!keep.log\n")
+    (world.path / IGNORE_FILE_NAME).write_text("*.log\n/build/\n")
+    (world.path / "a/b" / IGNORE_FILE_NAME).write_text("!keep.log\n")
     assert set(world.scan()) == {
-        FILE_NAME,
+        IGNORE_FILE_NAME,
         "a",
         "a/b",
-        f"a/b/{FILE_NAME}",
+        f"a/b/{IGNORE_FILE_NAME}",
         "a/b/keep.log",
         "a/x.txt",
     }
 
 
 def test_command_line_excludes_override_ignore_files(world: World) -> None:
-    (world.path / FILE_NAME).write_text("!*.log\n")
+    (world.path / IGNORE_FILE_NAME).write_text("!*.log\n")
     world.ignore(exclude=["*.log"])
     assert not [path for path in world.scan() if path.endswith(".log")]
 
@@ -43,18 +43,18 @@ def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: Wo
 
 def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: World) -> None:
     world.agree(world.scan())
-    (world.path / FILE_NAME).write_text("a/\n")
-    assert set(world.scan()) == {FILE_NAME}
+    (world.path / IGNORE_FILE_NAME).write_text("a/\n")
+    assert set(world.scan()) == {IGNORE_FILE_NAME}
     assert [path for path, _ in world.ledger.synced_below()] == ["build", "top.log", "build/out"]
     (world.path / "a/x.txt").unlink()
-    (world.path / FILE_NAME).unlink()
+    (world.path / IGNORE_FILE_NAME).unlink()
     found = world.scan()
     assert "a/x.txt" not in found
     assert found["a/b/x.log"].synced is None
 
 
 def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
-    (world.path / FILE_NAME).write_text("*.log\n/build/\n")
+    (world.path / IGNORE_FILE_NAME).write_text("*.log\n/build/\n")
     selection = Selection(world.root, Ignore.parse())
     assert selection.includes("new/file.txt", is_folder=False)
     assert not selection.includes("new/file.log", is_folder=False)
@@ -70,10 +70,10 @@ def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
 def test_an_invalid_pattern_is_reported_and_the_other_patterns_apply(
     world: World, line: str
 ) -> None:
-    (world.path / FILE_NAME).write_text(f"*.log\n{line}\n")
+    (world.path / IGNORE_FILE_NAME).write_text(f"*.log\n{line}\n")
     assert "top.log" not in world.scan()
     assert [(one.path, one.why) for one in world.troubles] == [("", ProblemReason.UNREADABLE)]
-    assert f"{FILE_NAME}, line 2" in world.troubles[0].message
+    assert f"{IGNORE_FILE_NAME}, line 2" in world.troubles[0].message
 
 
 PATTERNS = "build/\r\n*.log\r\ncaf\u00e9.txt\r\n"
@@ -84,9 +84,9 @@ PATTERNS = "build/\r\n*.log\r\ncaf\u00e9.txt\r\n"
 )
 def test_ignore_files_work_in_utf_8_utf_16_and_utf_32(world: World, encoding: str) -> None:
     mark = "\ufeff" if encoding.endswith("-be") else ""
-    (world.path / FILE_NAME).write_bytes((mark + PATTERNS).encode(encoding))
+    (world.path / IGNORE_FILE_NAME).write_bytes((mark + PATTERNS).encode(encoding))
     (world.path / "caf\u00e9.txt").touch()
-    assert set(world.scan()) == {FILE_NAME, "a", "a/b", "a/x.txt"}
+    assert set(world.scan()) == {IGNORE_FILE_NAME, "a", "a/b", "a/x.txt"}
     assert not world.troubles
 
 
@@ -109,26 +109,26 @@ def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
 ) -> None:
     world.agree(world.scan())
     before = dict(world.ledger.synced_below())
-    (world.path / "a/b" / FILE_NAME).write_bytes(data)
+    (world.path / "a/b" / IGNORE_FILE_NAME).write_bytes(data)
     (world.path / "a/b/passwords").touch()
     (world.path / "a/b/x.log").unlink()
-    assert set(world.scan()) == {f"a/b/{FILE_NAME}"}
+    assert set(world.scan()) == {f"a/b/{IGNORE_FILE_NAME}"}
     assert [one.path for one in world.troubles] == ["a/b"]
     assert "; " in world.troubles[0].message
     assert dict(world.ledger.synced_below()) == before
-    (world.path / "a/b" / FILE_NAME).unlink()
+    (world.path / "a/b" / IGNORE_FILE_NAME).unlink()
     assert set(world.scan()) == {"a/b/passwords", "a/b/x.log"}
 
 
 def test_an_ignore_file_must_be_a_regular_file(world: World) -> None:
-    (world.path / "a" / FILE_NAME).symlink_to(world.path / "top.log")
-    (world.path / "build" / FILE_NAME).mkdir()
-    assert set(world.scan()) == {"a", f"a/{FILE_NAME}", "build", "top.log"}
+    (world.path / "a" / IGNORE_FILE_NAME).symlink_to(world.path / "top.log")
+    (world.path / "build" / IGNORE_FILE_NAME).mkdir()
+    assert set(world.scan()) == {"a", f"a/{IGNORE_FILE_NAME}", "build", "top.log"}
     assert {one.path for one in world.troubles} == {"a", "build"}
 
 
 def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: World) -> None:
-    with (world.path / FILE_NAME).open("w") as file:
+    with (world.path / IGNORE_FILE_NAME).open("w") as file:
         assert not world.scan()
         assert ProblemReason.CHANGING in {one.why for one in world.troubles}
         file.write("*.log\n")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import FILE_NAME, Ignore, Selection
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, Selection
 
 SOME_NAMES = r"a b ab A B1 x.txt keep.log a.log logs sub [a] #x !y b- a] 1 a\b a* ? .a z"
 SOME_PIECES = r"""
@@ -54,7 +54,7 @@ def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], f
     for path, is_folder in paths.items():
         (folder / path).mkdir() if is_folder else (folder / path).touch()
     for below, lines in lists.items():
-        for name in (".gitignore", FILE_NAME):
+        for name in (".gitignore", IGNORE_FILE_NAME):
             text = "\r\n".join([*lines, ""])
             (folder / below / name).write_bytes(text.encode(form))
     command = ["git", "-C", folder, "check-ignore", "--no-index", "-z", "--stdin"]
@@ -98,7 +98,7 @@ def test_patterns_match_names_in_both_unicode_forms(
     assert not takes(Ignore.parse(exclude=[f"/{typed}/*.txt"]), f"{stored}/pay.txt")
     assert takes(Ignore.parse(include=[typed]), f"{stored}/pay.txt")
     assert not takes(Ignore.parse(exclude=[f"B[{typed[1:-2]}]ro"]), stored)
-    (root.path / FILE_NAME).write_text(f"{typed}*\n!{typed}.md\n")
+    (root.path / IGNORE_FILE_NAME).write_text(f"{typed}*\n!{typed}.md\n")
     assert not takes(Ignore.parse(), f"{stored}.txt")
     assert takes(Ignore.parse(), f"{stored}.md")
     assert takes(Ignore.parse(), "Buro.txt")
