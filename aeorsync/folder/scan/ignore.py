@@ -81,7 +81,7 @@ class ExclusionTree(msgspec.Struct, frozen=True):
         return cls({name: None if rest is None else cls.from_paths(rest) for name, rest in names.items()})
 
 
-_NOTHING: Final = ExclusionTree()
+_NO_EXCLUSIONS: Final = ExclusionTree()
 
 
 class _PatternLevel(NamedTuple):
@@ -146,7 +146,7 @@ class Ignore(msgspec.Struct, frozen=True):
     on_problem: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
-    exclusions: ExclusionTree = _NOTHING
+    exclusions: ExclusionTree = _NO_EXCLUSIONS
     texts: dict[str, list[str]] = msgspec.field(default_factory=dict)
     is_private: Callable[[int], bool] = private_marker.is_marked
 
@@ -197,7 +197,7 @@ class Ignore(msgspec.Struct, frozen=True):
             included=self.included and self.included.for_subdirectory(name),
             levels=tuple(level.for_subdirectory(name) for level in self.levels),
             is_included=self._matches_include(name, is_folder=True),
-            exclusions=self.exclusions.children.get(name) or _NOTHING,
+            exclusions=self.exclusions.children.get(name) or _NO_EXCLUSIONS,
         )
         return inner if folder is None else inner.with_ignore_file(folder)
 
@@ -207,7 +207,7 @@ class Ignore(msgspec.Struct, frozen=True):
         A directory that does not match ``--include`` is not ignored, since something in it may
         match. See `is_traversed_only`.
         """
-        if temp_names.is_temp(name) or self.exclusions.children.get(name, _NOTHING) is None:
+        if temp_names.is_temp(name) or self.exclusions.children.get(name, _NO_EXCLUSIONS) is None:
             return True
         if not self.salt:
             return self._is_ignored_by_default(name, is_folder=is_folder)
