@@ -44,7 +44,7 @@ from aeorsync.folder.plan import (
 )
 from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
-from aeorsync.folder.scan.ignore import Ignore, Selection
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages.collect import ChangeCollector, Changes
 from aeorsync.folder.stages.planning import PlanResult, build_plan, read_moved
 from aeorsync.folder.stages.verify import verify_changes
@@ -175,7 +175,7 @@ class SyncPass:
 
     def _plan_deleted_directories(self, plan: Plan, rules: Ignore) -> None:
         """Add steps for the ignored files in deleted directories."""
-        selection = Selection(self._pair.root, rules)
+        selection = PathFilter(self._pair.root, rules)
         deleted_directories.adjust_remote_deletions(self._ledger, selection, plan)
         deleted_directories.adjust_local_deletions(self._pair.root, self._ledger, selection, plan)
 

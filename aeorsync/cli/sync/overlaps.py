@@ -32,7 +32,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
-from aeorsync.folder.scan.ignore import Ignore, Selection
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import mounts
 from aeorsync.runtime.redact import redact
@@ -93,7 +93,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
             apart = ledger.journal.exclusions.all()
     rules = Ignore.parse(folder.include, folder.exclude).with_exclusions(apart)
     with SafeRoot(folder.local, "0" * 8) as root:
-        return not Selection(root, rules).may_sync_inside(inner)
+        return not PathFilter(root, rules).may_sync_inside(inner)
 
 
 def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
@@ -242,7 +242,7 @@ def _includes(top: Path, sign: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
-            return Selection(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(inner)
+            return PathFilter(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(inner)
     return True
 
 

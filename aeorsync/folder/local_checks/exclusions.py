@@ -37,7 +37,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.scan.ignore import Ignore, Selection
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import DISK, PRIVATE
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
@@ -232,7 +232,7 @@ def remote_problems(found: Mapping[str, str]) -> list[Problem]:
 def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
     """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
     mounted = root.mount_points() if excluded else frozenset()
-    selection = Selection(root, rules)
+    selection = PathFilter(root, rules)
     problems = []
     for path, kind in excluded.items():
         if not selection.includes(path, is_folder=True):

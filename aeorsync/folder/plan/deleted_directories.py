@@ -35,7 +35,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Plan
 from aeorsync.folder.scan import listing, program_files
-from aeorsync.folder.scan.ignore import Selection
+from aeorsync.folder.scan.ignore import PathFilter
 
 _APPLE_DOUBLE_MAGIC: Final = b"\x00\x05\x16\x07"
 """The first bytes of a ``._NAME`` file that macOS wrote (RFC 1740)."""
@@ -79,7 +79,7 @@ def paths_in_moved_private_stores(local_changes: Mapping[str, LocalChange], pend
     }
 
 
-def adjust_remote_deletions(ledger: Ledger, selection: Selection, plan: Plan) -> None:
+def adjust_remote_deletions(ledger: Ledger, selection: PathFilter, plan: Plan) -> None:
     """Adjust the directory deletions on the server to the ignored files in them. Blocking."""
     directories = {delete.path for delete in plan.remote_deletes if delete.kind is Kind.DIRECTORY}
     if not (directories and ledger.has_pending()):
@@ -104,7 +104,7 @@ def adjust_remote_deletions(ledger: Ledger, selection: Selection, plan: Plan) ->
     ]
 
 
-def adjust_local_deletions(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
+def adjust_local_deletions(root: SafeRoot, ledger: Ledger, selection: PathFilter, plan: Plan) -> None:
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
     directories = [
         step.path for step in plan.local_deletes if step.fingerprint.kind is Kind.DIRECTORY

@@ -26,7 +26,7 @@ If an ignore file cannot be read reliably, it is unknown what it protects, so it
 *closed*: nothing in it is synced, and no synced state is dropped. Only the ignore file itself is
 synced, so that it can be repaired on any machine.
 
-A scan passes the rules down as it walks. `Selection` finds the rules for any path, including one
+A scan passes the rules down as it walks. `PathFilter` finds the rules for any path, including one
 that exists only on the server.
 """
 
@@ -310,7 +310,7 @@ class Ignore(msgspec.Struct, frozen=True):
             raise _UnreadableRulesError(ProblemReason.UNREADABLE, error.message) from error
 
 
-class Selection:
+class PathFilter:
     """The current ignore rules of all directories. Create one for each pass.
 
     For one thread at a time; blocking.

@@ -33,7 +33,7 @@ from aeorsync.folder.plan import (
     withheld,
 )
 from aeorsync.folder.plan.plan import UNCHANGED, Planner
-from aeorsync.folder.scan.ignore import Selection
+from aeorsync.folder.scan.ignore import PathFilter
 from aeorsync.folder.stages.collect import Changes
 from aeorsync.folder.stages.verify import VerifiedChanges
 
@@ -117,7 +117,7 @@ class _PlanBuilder:
     ) -> set[str]:
         """Plan the changed conflict copies and remote changes. Return the skipped paths."""
         context, report = self._context, self._changes.remote
-        selection = Selection(self._pair.root, self._changes.rules)
+        selection = PathFilter(self._pair.root, self._changes.rules)
         placeholder_files = placeholders.PlaceholderDetector(self._pair.root)
         is_first_sync = self._ledger.is_empty()
         blocked = status.late | status.hidden

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, Selection
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, PathFilter
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
 from tests.support.folders import World
 
@@ -55,12 +55,12 @@ def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world:
 
 def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
     (world.path / IGNORE_FILE_NAME).write_text("*.log\n/build/\n")
-    selection = Selection(world.root, Ignore.parse())
+    selection = PathFilter(world.root, Ignore.parse())
     assert selection.includes("new/file.txt", is_folder=False)
     assert not selection.includes("new/file.log", is_folder=False)
     assert not selection.includes("build/new/file.txt", is_folder=False)
     assert not selection.includes("a/.aeorsync-tmp-0123abcd-s-0", is_folder=False)
-    only = Selection(world.root, Ignore.parse(include=["a/"]))
+    only = PathFilter(world.root, Ignore.parse(include=["a/"]))
     assert only.includes("a/b/c/d", is_folder=False)
     assert not only.includes("c/d", is_folder=False)
     assert not only.includes("c", is_folder=True)

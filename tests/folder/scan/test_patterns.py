@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, Selection
+from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 
 SOME_NAMES = r"a b ab A B1 x.txt keep.log a.log logs sub [a] #x !y b- a] 1 a\b a* ? .a z"
 SOME_PIECES = r"""
@@ -61,7 +61,7 @@ def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], f
     asked = "\0".join(paths).encode()
     told = subprocess.run(command, input=asked, capture_output=True, check=False).stdout
     root = SafeRoot(folder, "0123abcd")
-    selection = Selection(root, Ignore.parse())
+    selection = PathFilter(root, Ignore.parse())
     ours = {path for path, kind in paths.items() if not selection.includes(path, is_folder=kind)}
     root.close()
     assert ours == set(told.decode().split("\0")) - {""}, lists
@@ -93,7 +93,7 @@ def test_patterns_match_names_in_both_unicode_forms(
     root: SafeRoot, typed: str, stored: str
 ) -> None:
     def takes(rules: Ignore, path: str) -> bool:
-        return Selection(root, rules).includes(path, is_folder=False)
+        return PathFilter(root, rules).includes(path, is_folder=False)
 
     assert not takes(Ignore.parse(exclude=[f"/{typed}/*.txt"]), f"{stored}/pay.txt")
     assert takes(Ignore.parse(include=[typed]), f"{stored}/pay.txt")
@@ -105,4 +105,4 @@ def test_patterns_match_names_in_both_unicode_forms(
 
 
 def test_a_decomposed_name_still_matches_what_git_matches(root: SafeRoot) -> None:
-    assert Selection(root, Ignore.parse(exclude=["Bu*"])).ignores("Bu\u0308ro", is_folder=False)
+    assert PathFilter(root, Ignore.parse(exclude=["Bu*"])).ignores("Bu\u0308ro", is_folder=False)
