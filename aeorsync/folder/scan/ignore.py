@@ -254,13 +254,13 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of the folder's own ignore file."""
         only, excluded = None, self.excluded
         try:
-            data = _read(folder, IGNORE_FILE_NAME)
+            data = _read_ignore_file(folder, IGNORE_FILE_NAME)
             if data is None:
                 return self
             levels = (_PatternLevel(self._compile_patterns(folder.path, data)), *self.levels)
             digest, texts = content_hash(_RULES_VERSION + data), [decode_text(data)]
             for path in self.copies:
-                other = local.parent(path) == folder.path and _read(folder, local.name(path))
+                other = local.parent(path) == folder.path and _read_ignore_file(folder, local.name(path))
                 if other:
                     excluded = (_PatternLevel(self._compile_patterns(folder.path, other)), *excluded)
                     digest = content_hash(digest + other)
@@ -397,7 +397,7 @@ def _ignore_file_lines(body: str) -> list[str]:
     return ["" if line.startswith("#") else line for line in lines]
 
 
-def _read(folder: Directory, name: str) -> bytes | None:
+def _read_ignore_file(folder: Directory, name: str) -> bytes | None:
     """Return the bytes of an ignore file; None when there is none."""
     try:
         with folder.open(name) as handle:
