@@ -20,7 +20,7 @@ from aeorsync.folder.disk.names import is_utf8
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.disk.open_files import entries
 
-SLICE: Final = 4096
+STAT_BATCH_SIZE: Final = 4096
 """Number of entries that are passed to `stat` as one slice."""
 
 StatFields: TypeAlias = tuple[int, int, int, int, int]
@@ -61,8 +61,8 @@ class Listing(msgspec.Struct):
         if self.stats is not None:
             yield self.non_folders, self.stats
             return
-        for start in range(0, len(self.non_folders), SLICE):
-            some = self.non_folders[start : start + SLICE]
+        for start in range(0, len(self.non_folders), STAT_BATCH_SIZE):
+            some = self.non_folders[start : start + STAT_BATCH_SIZE]
             yield some, stat_entries(handle, some)
 
 
@@ -107,7 +107,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     ``salt`` is additional data that must match for the digests to be equal.
     """
     state = hasher().update(_join_names(listing.folders))
-    if len(listing.non_folders) <= SLICE:
+    if len(listing.non_folders) <= STAT_BATCH_SIZE:
         listing.stats = stat_entries(handle, listing.non_folders)
     for some, seen in listing.stat_batches(handle):
         state.update(_join_names(some)).update(marshal.dumps(seen, _FORM))

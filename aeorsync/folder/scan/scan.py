@@ -262,8 +262,8 @@ class Scan:
             return
         below: list[str] = []
         names = sorted(named)
-        for at in range(0, len(names), listing.SLICE):
-            some = set(names[at : at + listing.SLICE])
+        for at in range(0, len(names), listing.STAT_BATCH_SIZE):
+            some = set(names[at : at + listing.STAT_BATCH_SIZE])
             try:
                 if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._exclude_own_files(frame):
                     return

@@ -118,7 +118,7 @@ def test_timestamps_far_in_the_past_or_future_are_handled(world: World, year: in
 def test_a_folder_of_very_many_entries_is_compared_in_slices(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(listing, "SLICE", 3)
+    monkeypatch.setattr(listing, "STAT_BATCH_SIZE", 3)
     world.make(*(f"file{number}" for number in range(10)))
     for name in ("a", "z", *(f"folder{number}" for number in range(10))):
         (world.path / name).mkdir()
