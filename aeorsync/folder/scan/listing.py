@@ -26,7 +26,7 @@ STAT_BATCH_SIZE: Final = 4096
 StatFields: TypeAlias = tuple[int, int, int, int, int]
 """The relevant `stat` fields: mode, size, mtime and ctime in nanoseconds, inode."""
 
-GONE: Final[StatFields] = (0, 0, 0, 0, 0)
+MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that no longer exists."""
 _AFTER: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
@@ -57,7 +57,7 @@ class Listing(msgspec.Struct):
     stats: list[StatFields] | None = None
 
     def stat_batches(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
-        """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""
+        """Yield the names of ``others`` with their stats, in slices; `MISSING_STAT` for a missing one."""
         if self.stats is not None:
             yield self.non_folders, self.stats
             return
@@ -94,7 +94,7 @@ def read_named(handle: int, names: Iterable[str]) -> Listing:
         fields = _stat_or_gone(handle, name)
         if stat.S_ISDIR(fields[0]):
             found.folders.append(name)
-        elif fields != GONE and not temp_names.is_temp(name):
+        elif fields != MISSING_STAT and not temp_names.is_temp(name):
             found.non_folders.append(name)
             seen.append(fields)
     found.stats = seen
@@ -127,7 +127,7 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
     try:
         return _stat_fields(os.stat(name, dir_fd=handle, follow_symlinks=False))
     except FileNotFoundError:
-        return GONE
+        return MISSING_STAT
 
 
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:

@@ -55,7 +55,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
-from aeorsync.folder.scan.listing import GONE, Listing, StatFields
+from aeorsync.folder.scan.listing import MISSING_STAT, Listing, StatFields
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import encryption
@@ -434,7 +434,7 @@ class DirectoryComparison:
     ) -> Iterator[LocalChange]:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
-        if fields == GONE:
+        if fields == MISSING_STAT:
             self._report_skipped(
                 name, ProblemReason.CHANGING, "is being changed; the next scan will check it"
             )
