@@ -28,7 +28,7 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 
 MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that no longer exists."""
-_AFTER: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
+_AFTER_TEMP_PREFIX: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
 _SIZE: Final = 20
 _FORM: Final = 2
@@ -79,7 +79,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
         _name_as_given(found, handle, known)
     folders.sort()
     others.sort()
-    start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER)
+    start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER_TEMP_PREFIX)
     found.temp_files = [name for name in others[start:stop] if name not in _PERMANENT]
     del others[start:stop]
     _separate_broken(found, folders)
