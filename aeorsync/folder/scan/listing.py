@@ -29,7 +29,7 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that no longer exists."""
 _AFTER_TEMP_PREFIX: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
-_PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
+_MARKER_FILES: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
 _SIZE: Final = 20
 _FORM: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
@@ -80,7 +80,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     folders.sort()
     others.sort()
     start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER_TEMP_PREFIX)
-    found.temp_files = [name for name in others[start:stop] if name not in _PERMANENT]
+    found.temp_files = [name for name in others[start:stop] if name not in _MARKER_FILES]
     del others[start:stop]
     _separate_broken(found, folders)
     _separate_broken(found, others)
