@@ -30,7 +30,7 @@ MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that no longer exists."""
 _AFTER_TEMP_PREFIX: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _MARKER_FILES: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
-_SIZE: Final = 20
+_DIGEST_SIZE: Final = 20
 _FORM: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
 _stat_fields: Final = operator.attrgetter(
@@ -111,8 +111,8 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
         listing.stats = stat_entries(handle, listing.non_folders)
     for some, seen in listing.stat_batches(handle):
         state.update(_join_names(some)).update(marshal.dumps(seen, _FORM))
-    found = state.digest()[:_SIZE]
-    return hasher().update(salt).update(found).digest()[:_SIZE] if salt else found
+    found = state.digest()[:_DIGEST_SIZE]
+    return hasher().update(salt).update(found).digest()[:_DIGEST_SIZE] if salt else found
 
 
 def stat_entries(handle: int, some: list[str]) -> list[StatFields]:
