@@ -31,7 +31,7 @@ MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 _AFTER_TEMP_PREFIX: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _MARKER_FILES: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
 _DIGEST_SIZE: Final = 20
-_FORM: Final = 2
+_MARSHAL_VERSION: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
 _stat_fields: Final = operator.attrgetter(
     "st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino"
@@ -110,7 +110,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     if len(listing.non_folders) <= STAT_BATCH_SIZE:
         listing.stats = stat_entries(handle, listing.non_folders)
     for some, seen in listing.stat_batches(handle):
-        state.update(_join_names(some)).update(marshal.dumps(seen, _FORM))
+        state.update(_join_names(some)).update(marshal.dumps(seen, _MARSHAL_VERSION))
     found = state.digest()[:_DIGEST_SIZE]
     return hasher().update(salt).update(found).digest()[:_DIGEST_SIZE] if salt else found
 
