@@ -76,7 +76,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     for entry in entries(handle):
         (folders if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
     if known is not None:
-        _name_as_given(found, handle, known)
+        _restore_original_spellings(found, handle, known)
     folders.sort()
     others.sort()
     start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER_TEMP_PREFIX)
@@ -130,7 +130,7 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
         return MISSING_STAT
 
 
-def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
+def _restore_original_spellings(found: Listing, handle: int, known: Collection[str]) -> None:
     """Restore the original spelling of names that the disk lists differently."""
     listed = [name for name in (*found.folders, *found.non_folders) if not name.isascii()]
     given = names.original_spellings(handle, filter(is_utf8, listed), known) if listed else {}
