@@ -82,8 +82,8 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     start, stop = bisect_left(others, temp_names.PREFIX), bisect_left(others, _AFTER_TEMP_PREFIX)
     found.temp_files = [name for name in others[start:stop] if name not in _MARKER_FILES]
     del others[start:stop]
-    _separate_broken(found, folders)
-    _separate_broken(found, others)
+    _separate_non_utf8(found, folders)
+    _separate_non_utf8(found, others)
     return found
 
 
@@ -138,7 +138,7 @@ def _restore_original_spellings(found: Listing, handle: int, known: Collection[s
         some[:] = [given.get(name, name) for name in some]
 
 
-def _separate_broken(found: Listing, some: list[str]) -> None:
+def _separate_non_utf8(found: Listing, some: list[str]) -> None:
     """Move names that are not UTF-8 to ``non_utf8_names``: no database and no server can hold them."""
     if not is_utf8("/".join(some)):
         found.non_utf8_names += [name for name in some if not is_utf8(name)]
