@@ -32,7 +32,7 @@ MAX_PATTERNS: Final = 2000
 """Patterns in one list."""
 MAX_STARS: Final = 10_000
 """Stars in one list: the time to match one name grows with them."""
-_FOLDER: Final = r"\x00"
+_FOLDER_END_REGEX: Final = r"\x00"
 """Marks the end of a folder's path."""
 _ONE: Final = r"[^/\x00]"
 _SPECIAL: Final = re.compile(r"[\[*?\\]")
@@ -62,7 +62,7 @@ class Patterns:
         """
         # A set that has too little memory matches nothing; the first expression finds that out.
         self._ignores = [False, *(ignores for ignores, _ in patterns)]
-        self._set = _compile([_FOLDER, *(expression for _, expression in patterns)])
+        self._set = _compile([_FOLDER_END_REGEX, *(expression for _, expression in patterns)])
 
     def verdict(self, folder: str, name: str, *, is_folder: bool) -> bool | None:
         """Return True if an entry is ignored, False if re-included, None if nothing matches.
@@ -136,7 +136,7 @@ def _pattern_to_rule(text: str) -> tuple[bool, str] | None:
         other = _glob_to_regex(composed.removeprefix("/"), is_path=is_path)
         expression = f"(?:{expression}|{other or expression})"
     start, end = "" if is_path else "(?:.*/)?", "" if text.endswith("/") else "?"
-    return not text.startswith("!"), f"{start}{expression}{_FOLDER}{end}"
+    return not text.startswith("!"), f"{start}{expression}{_FOLDER_END_REGEX}{end}"
 
 
 def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
