@@ -34,7 +34,7 @@ MAX_STARS: Final = 10_000
 """Stars in one list: the time to match one name grows with them."""
 _FOLDER_END_REGEX: Final = r"\x00"
 """Marks the end of a folder's path."""
-_ONE: Final = r"[^/\x00]"
+_NAME_CHAR_REGEX: Final = r"[^/\x00]"
 _SPECIAL: Final = re.compile(r"[\[*?\\]")
 _NAMED: Final = re.compile(r"\[:([^]]*):\]")
 _CLASS: Final = re.compile(
@@ -148,7 +148,7 @@ def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
         if char == "*":
             piece, at = _translate_stars(glob, at, is_path=is_path)
         elif char == "?":
-            piece, at = _ONE, at + 1
+            piece, at = _NAME_CHAR_REGEX, at + 1
         elif char == "[":
             piece, at = _translate_bracket(glob, at + 1)
         elif char == "\\":
@@ -170,7 +170,7 @@ def _translate_stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
         # After plain text git takes them for folders, too: `a**/b` is also `ab` and `a/x/b`.
         if glob[end : end + 1] == "/" and (is_first or not _SPECIAL.search(glob, 0, at)):
             return "(?:.*/)?", end + 1
-    return f"{_ONE}*", end
+    return f"{_NAME_CHAR_REGEX}*", end
 
 
 def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
