@@ -35,7 +35,7 @@ MAX_STARS: Final = 10_000
 _FOLDER_END_REGEX: Final = r"\x00"
 """Marks the end of a folder's path."""
 _NAME_CHAR_REGEX: Final = r"[^/\x00]"
-_SPECIAL: Final = re.compile(r"[\[*?\\]")
+_GLOB_SPECIAL_CHARS: Final = re.compile(r"[\[*?\\]")
 _NAMED: Final = re.compile(r"\[:([^]]*):\]")
 _CLASS: Final = re.compile(
     "alnum|alpha|blank|cntrl|digit|graph|lower|print|punct|space|upper|xdigit"
@@ -168,7 +168,7 @@ def _translate_stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
         if is_first and end == len(glob):
             return r"[^\x00]*", end
         # After plain text git takes them for folders, too: `a**/b` is also `ab` and `a/x/b`.
-        if glob[end : end + 1] == "/" and (is_first or not _SPECIAL.search(glob, 0, at)):
+        if glob[end : end + 1] == "/" and (is_first or not _GLOB_SPECIAL_CHARS.search(glob, 0, at)):
             return "(?:.*/)?", end + 1
     return f"{_NAME_CHAR_REGEX}*", end
 
