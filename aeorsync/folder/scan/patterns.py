@@ -36,7 +36,7 @@ _FOLDER_END_REGEX: Final = r"\x00"
 """Marks the end of a folder's path."""
 _NAME_CHAR_REGEX: Final = r"[^/\x00]"
 _GLOB_SPECIAL_CHARS: Final = re.compile(r"[\[*?\\]")
-_NAMED: Final = re.compile(r"\[:([^]]*):\]")
+_NAMED_CLASS_PATTERN: Final = re.compile(r"\[:([^]]*):\]")
 _CLASS: Final = re.compile(
     "alnum|alpha|blank|cntrl|digit|graph|lower|print|punct|space|upper|xdigit"
 )
@@ -178,7 +178,7 @@ def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
     start = at = at + (is_negated := glob[at : at + 1] in {"!", "^"})
     found: list[str] = []
     while at == start or glob[at : at + 1] != "]":
-        if named := _NAMED.match(glob, at):
+        if named := _NAMED_CLASS_PATTERN.match(glob, at):
             if not _CLASS.fullmatch(named[1]):
                 return "", at
             found.append(named[0])
