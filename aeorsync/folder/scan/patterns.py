@@ -37,7 +37,7 @@ _FOLDER_END_REGEX: Final = r"\x00"
 _NAME_CHAR_REGEX: Final = r"[^/\x00]"
 _GLOB_SPECIAL_CHARS: Final = re.compile(r"[\[*?\\]")
 _NAMED_CLASS_PATTERN: Final = re.compile(r"\[:([^]]*):\]")
-_CLASS: Final = re.compile(
+_CLASS_NAMES_PATTERN: Final = re.compile(
     "alnum|alpha|blank|cntrl|digit|graph|lower|print|punct|space|upper|xdigit"
 )
 
@@ -179,7 +179,7 @@ def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
     found: list[str] = []
     while at == start or glob[at : at + 1] != "]":
         if named := _NAMED_CLASS_PATTERN.match(glob, at):
-            if not _CLASS.fullmatch(named[1]):
+            if not _CLASS_NAMES_PATTERN.fullmatch(named[1]):
                 return "", at
             found.append(named[0])
             at = named.end()
