@@ -41,10 +41,10 @@ _CLASS_NAMES_PATTERN: Final = re.compile(
     "alnum|alpha|blank|cntrl|digit|graph|lower|print|punct|space|upper|xdigit"
 )
 
-_OPTIONS: Final = re2.Options()
-_OPTIONS.dot_nl = True
-_OPTIONS.log_errors = False
-_OPTIONS.max_mem = 32 << 20
+_RE2_OPTIONS: Final = re2.Options()
+_RE2_OPTIONS.dot_nl = True
+_RE2_OPTIONS.log_errors = False
+_RE2_OPTIONS.max_mem = 32 << 20
 
 
 class _RegexSet(Protocol):
@@ -103,7 +103,7 @@ def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patte
 
 
 def _compile(expressions: Iterable[str]) -> _RegexSet:
-    compiled = re2.Set.FullMatchSet(_OPTIONS)
+    compiled = re2.Set.FullMatchSet(_RE2_OPTIONS)
     try:
         for expression in expressions:
             compiled.Add(expression.encode())
