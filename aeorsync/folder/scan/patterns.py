@@ -86,7 +86,7 @@ def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patte
     found: list[tuple[bool, str]] = []
     stars = 0
     for number, line in enumerate(lines, 1):
-        if not (text := _trimmed(line)):
+        if not (text := _strip_trailing_whitespace(line)):
             continue
         stars += text.count("*")
         if len(found) >= MAX_PATTERNS or stars > MAX_STARS or len(text) > MAX_PATH:
@@ -118,7 +118,7 @@ def _compile(expressions: Iterable[str]) -> _RegexSet:
     return found
 
 
-def _trimmed(line: str) -> str:
+def _strip_trailing_whitespace(line: str) -> str:
     """Return a line without the white space at its end, unless a backslash keeps it."""
     text = line.rstrip(" \t")
     slashes = len(text) - len(text.rstrip("\\"))
