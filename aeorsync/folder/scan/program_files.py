@@ -35,7 +35,7 @@ from collections.abc import Iterator
 from typing import Final
 
 GIT: Final = ".git"
-_SWAPS: Final = (".swp", ".swo", ".swn")
+_VIM_SWAP_SUFFIXES: Final = (".swp", ".swo", ".swn")
 _SYSTEM_FILES: Final = frozenset((".ds_store", "thumbs.db", "desktop.ini"))
 _GIT_BOOKKEEPING: Final = re.compile(
     r"((?:.*/)?\.git/(?:(?:modules|worktrees)/(?:(?!(?:refs|objects)/)[^/]+/)+)?)"
@@ -82,7 +82,7 @@ def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     if name.startswith(".#") or name.endswith(".crdownload"):
         return True
     if name.startswith("."):
-        return name.endswith(_SWAPS) or (name.startswith(".~lock.") and name.endswith("#"))
+        return name.endswith(_VIM_SWAP_SUFFIXES) or (name.startswith(".~lock.") and name.endswith("#"))
     return name.startswith("~$") or (is_in_git and name.endswith(".lock"))
 
 
