@@ -51,12 +51,12 @@ _PLACEHOLDERS: Final = (
     ("", ".rsls", 0),
 )
 """The name prefix, name suffix and maximum size of each kind of placeholder."""
-_ENDS: Final = tuple(end for _, end, _ in _PLACEHOLDERS)
+_PLACEHOLDER_SUFFIXES: Final = tuple(end for _, end, _ in _PLACEHOLDERS)
 
 
 def is_placeholder(name: str, size: int) -> bool:
     """Whether a file with this name and size is another sync client's placeholder."""
-    return name.endswith(_ENDS) and any(
+    return name.endswith(_PLACEHOLDER_SUFFIXES) and any(
         size <= max_size and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
         for begin, end, max_size in _PLACEHOLDERS
     )
