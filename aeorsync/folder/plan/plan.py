@@ -203,7 +203,7 @@ class Planner:
         )
         for path, states in self._git_bookkeeping.items():
             ours = (
-                program_files.head_log(path) in uploaded
+                program_files.head_reflog_path(path) in uploaded
                 or self._policy.direction is Direction.PUSH
             )
             verb = Action.UPLOAD if ours else Action.DOWNLOAD

@@ -170,7 +170,7 @@ class StaleCopyFinder:
     def _postpone_git_bookkeeping(self) -> None:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
         for path in list(filter(program_files.is_git_bookkeeping, self._local_changes)):
-            head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
+            head = program_files.head_reflog_path(path).removesuffix("logs/HEAD") + "HEAD"
             if head not in self._rows and self._context.ledger.pending_at(head) == b"":
                 del self._local_changes[path]
                 self._rows.pop(path, None)

@@ -91,7 +91,7 @@ def is_git_bookkeeping(path: str) -> bool:
     return _GIT_BOOKKEEPING.fullmatch(path) is not None
 
 
-def head_log(path: str) -> str:
+def head_reflog_path(path: str) -> str:
     """Return the HEAD reflog of the repository that a bookkeeping file belongs to."""
     found = _GIT_BOOKKEEPING.fullmatch(path)
     return f"{found[1]}logs/HEAD" if found else ""
