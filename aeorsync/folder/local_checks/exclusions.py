@@ -38,12 +38,12 @@ from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.folder.scan.scan import DISK, PRIVATE
+from aeorsync.folder.scan.scan import DISK_EXCLUSION, PRIVATE
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and
+"""The exclusion kind of a link that leaves the folder. See also `DISK_EXCLUSION`, `PRIVATE` and
 `InternalFileKind`."""
 _KEY_FILE_KINDS: Final = frozenset(
     {InternalFileKind.IDENTITY.value, InternalFileKind.LOGIN.value, InternalFileKind.CACHE.value}
@@ -84,11 +84,11 @@ def refresh(
     journal = ledger.journal
     known = journal.exclusions.all()
     # The ledger cannot store other names, and the scan skips them anyway.
-    found = dict.fromkeys(filter(names.is_utf8, root.mount_points()), DISK)
+    found = dict.fromkeys(filter(names.is_utf8, root.mount_points()), DISK_EXCLUSION)
     if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
-        found |= {path: DISK for path, _, text in problems if text == path + _LEGACY_MOUNT_MESSAGE}
+        found |= {path: DISK_EXCLUSION for path, _, text in problems if text == path + _LEGACY_MOUNT_MESSAGE}
     record(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_exclusions = True
     ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
@@ -248,7 +248,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
                     _PRIVATE_MESSAGE.format(local.printable(unmark)),
                 )
             )
-        elif kind == DISK:
+        elif kind == DISK_EXCLUSION:
             is_there = path in mounted or root.is_on_other_device(path)
             forget = forget_command(root.path)
             text = (
