@@ -38,17 +38,17 @@ from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.folder.scan.scan import DISK_EXCLUSION, PRIVATE
+from aeorsync.folder.scan.scan import DISK_EXCLUSION, PRIVATE_EXCLUSION
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""The exclusion kind of a link that leaves the folder. See also `DISK_EXCLUSION`, `PRIVATE` and
+"""The exclusion kind of a link that leaves the folder. See also `DISK_EXCLUSION`, `PRIVATE_EXCLUSION` and
 `InternalFileKind`."""
 _KEY_FILE_KINDS: Final = frozenset(
     {InternalFileKind.IDENTITY.value, InternalFileKind.LOGIN.value, InternalFileKind.CACHE.value}
 )
-RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
+RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE_EXCLUSION}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE_MESSAGE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _LEGACY_MOUNT_MESSAGE: Final = " is on another file system; sync that on its own"
@@ -104,7 +104,7 @@ def refresh(
 def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int], bool]) -> bool:
     """Whether the reason for an exclusion is gone. False if that cannot be checked."""
     try:
-        if kind == PRIVATE:
+        if kind == PRIVATE_EXCLUSION:
             with root.open_directory(path) as folder:
                 return not is_private(folder.handle)
         if kind in _KEY_FILE_KINDS:
@@ -239,7 +239,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
             continue
         if kind == LINK:
             problems.append(_problem(path, ProblemReason.CLASH, _OUTSIDE_LINK_MESSAGE))
-        elif kind == PRIVATE:
+        elif kind == PRIVATE_EXCLUSION:
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
             problems.append(
                 _problem(

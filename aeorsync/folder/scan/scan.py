@@ -62,7 +62,7 @@ from aeorsync.runtime.disk import encryption
 
 DISK_EXCLUSION: Final = "disk"
 """The exclusion kind of a separate file system. See `Scan.exclusions`."""
-PRIVATE: Final = "private folder"
+PRIVATE_EXCLUSION: Final = "private folder"
 """The exclusion kind of a folder that only its own encrypted sync may upload."""
 _BATCH: Final = 512
 _MAX_OPEN_DEPTH: Final = 64
@@ -91,7 +91,7 @@ class Scan:
     Attributes:
         temps: Paths of the temporary files found.
         exclusions: Paths to exclude automatically (`local_checks.exclusions`), each with its kind:
-            `DISK_EXCLUSION`, `PRIVATE` or an `InternalFileKind`.
+            `DISK_EXCLUSION`, `PRIVATE_EXCLUSION` or an `InternalFileKind`.
         ignore_texts: The ignore files found. See `Ignore.texts`.
         unread: Paths that could not be read or listed, or that changed while they were read.
         refreshed: Paths with a new fingerprint but unchanged content and mtime, each with the new
@@ -252,7 +252,7 @@ class Scan:
         is_other_disk = os.fstat(handle).st_dev != folder.settings.device
         if is_other_disk or frame.rules.is_private(handle):
             os.close(handle)
-            self.exclusions[path] = DISK_EXCLUSION if is_other_disk else PRIVATE
+            self.exclusions[path] = DISK_EXCLUSION if is_other_disk else PRIVATE_EXCLUSION
             return None
         return _Frame(folder, frame.rules.for_subdirectory(name, folder))
 

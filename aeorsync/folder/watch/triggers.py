@@ -36,7 +36,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.folder.scan.scan import PRIVATE
+from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.folder.watch.watch import IgnorePredicate, Watch, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -283,7 +283,7 @@ def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Rep
 
     def rules() -> IgnorePredicate:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
-        excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
+        excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE_EXCLUSION]
         return PathFilter(root, given.with_exclusions(excluded)).ignores
 
     return Watch(
