@@ -64,7 +64,7 @@ DISK_EXCLUSION: Final = "disk"
 """The exclusion kind of a separate file system. See `Scan.exclusions`."""
 PRIVATE_EXCLUSION: Final = "private folder"
 """The exclusion kind of a folder that only its own encrypted sync may upload."""
-_BATCH: Final = 512
+_FLUSH_BATCH_SIZE: Final = 512
 _MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 Row: TypeAlias = tuple[Any, ...]
@@ -275,7 +275,7 @@ class Scan:
             comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_for_names(found, some)
             below += [name for name in found.folders if name not in comparison.skipped_folders]
-            self._flush_to_ledger(_BATCH)
+            self._flush_to_ledger(_FLUSH_BATCH_SIZE)
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
     def _compare_directory(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
@@ -304,7 +304,7 @@ class Scan:
             below = [name for name in below if name not in comparison.skipped_folders]
             if comparison.is_clean:
                 self._clean_digests.append((folder.path, digest))
-            self._flush_to_ledger(_BATCH)
+            self._flush_to_ledger(_FLUSH_BATCH_SIZE)
         frame.subdirectories = iter(self._not_ignored(frame, below))
         if depth > _MAX_OPEN_DEPTH:
             frame.close()
