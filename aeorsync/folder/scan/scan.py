@@ -69,7 +69,7 @@ _MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 Row: TypeAlias = tuple[Any, ...]
 """A row of `Ledger.fingerprints_in_range` without its name."""
-Known: TypeAlias = dict[str, Row]
+RowsByName: TypeAlias = dict[str, Row]
 
 
 class _Frame(msgspec.Struct):
@@ -409,7 +409,7 @@ class DirectoryComparison:
         yield from self._deleted_conflict_copies(found, names)
 
     def _compare_non_directories(
-        self, some: list[str], stats: list[StatFields], known: Known
+        self, some: list[str], stats: list[StatFields], known: RowsByName
     ) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
         ignored: list[tuple[str, Row]] = []
@@ -523,7 +523,7 @@ class DirectoryComparison:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
 
-    def _compare_subdirectories(self, some: list[str], known: Known) -> Iterator[LocalChange]:
+    def _compare_subdirectories(self, some: list[str], known: RowsByName) -> Iterator[LocalChange]:
         for name in some:
             row = known.pop(name, None)
             if self._rules.ignores(name, is_folder=True):
@@ -546,7 +546,7 @@ class DirectoryComparison:
             LocalChange(path, FOLDER_FINGERPRINT, self._ledger.synced_state(path))
         )
 
-    def _scan_removed_entries(self, known: Known) -> Iterator[LocalChange]:
+    def _scan_removed_entries(self, known: RowsByName) -> Iterator[LocalChange]:
         for name, row in known.items():
             is_folder = row[0] == Kind.DIRECTORY
             if self._rules.ignores(name, is_folder=is_folder):
