@@ -72,7 +72,7 @@ Row: TypeAlias = tuple[Any, ...]
 RowsByName: TypeAlias = dict[str, Row]
 
 
-class _Frame(msgspec.Struct):
+class _DirectoryFrame(msgspec.Struct):
     """An open directory on the scan's stack."""
 
     folder: Directory
@@ -200,12 +200,12 @@ class Scan:
             folder = one
         return known[folder]
 
-    def _open_root(self) -> _Frame:
+    def _open_root(self) -> _DirectoryFrame:
         with self._root.open_directory() as top, translate_disk_errors(""):
             rules = self._rules.with_ignore_file(top)
-            return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
+            return _DirectoryFrame(Directory(top.settings, os.dup(top.handle), ""), rules)
 
-    def _open_path(self, path: str) -> _Frame | None:
+    def _open_path(self, path: str) -> _DirectoryFrame | None:
         """Open a directory by its path. Return None if it is ignored or cannot be opened."""
         frame = self._open_root()
         for name in path.split("/") if path else ():
@@ -218,7 +218,7 @@ class Scan:
             frame = below
         return frame
 
-    def _walk(self, top: _Frame, named: set[str] | None = None) -> Iterator[LocalChange]:
+    def _walk(self, top: _DirectoryFrame, named: set[str] | None = None) -> Iterator[LocalChange]:
         """Compare a folder and all below it, or only some entries and what is below these."""
         stack = [top]
         try:
@@ -237,7 +237,7 @@ class Scan:
             for frame in stack:
                 frame.close()
 
-    def _open_subfolder(self, frame: _Frame, name: str) -> _Frame | None:
+    def _open_subfolder(self, frame: _DirectoryFrame, name: str) -> _DirectoryFrame | None:
         """Open a folder in a folder; None, and a report, when that is not possible."""
         path = local.join(frame.folder.path, name)
         try:
@@ -254,9 +254,9 @@ class Scan:
             os.close(handle)
             self.exclusions[path] = DISK_EXCLUSION if is_other_disk else PRIVATE_EXCLUSION
             return None
-        return _Frame(folder, frame.rules.for_subdirectory(name, folder))
+        return _DirectoryFrame(folder, frame.rules.for_subdirectory(name, folder))
 
-    def _compare_named_entries(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
+    def _compare_named_entries(self, frame: _DirectoryFrame, named: set[str]) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
         if self._report_if_locked(frame):
             return
@@ -278,7 +278,7 @@ class Scan:
             self._flush_to_ledger(_FLUSH_BATCH_SIZE)
         frame.subdirectories = iter(self._not_ignored(frame, below))
 
-    def _compare_directory(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
+    def _compare_directory(self, frame: _DirectoryFrame, depth: int) -> Iterator[LocalChange]:
         """Compare one directory, and queue its subdirectories."""
         bridge.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
@@ -309,7 +309,7 @@ class Scan:
         if depth > _MAX_OPEN_DEPTH:
             frame.close()
 
-    def _report_if_locked(self, frame: _Frame) -> bool:
+    def _report_if_locked(self, frame: _DirectoryFrame) -> bool:
         """Whether a directory is encrypted and locked. If so, report it."""
         if not encryption.is_locked(frame.folder.handle):
             return False
@@ -317,7 +317,7 @@ class Scan:
         self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, message)
         return True
 
-    def _exclude_own_files(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
+    def _exclude_own_files(self, frame: _DirectoryFrame, found: listing.Listing | None = None) -> bool:
         """Exclude aeorsync's own files in a directory. Return whether all of it is excluded."""
         folder = frame.folder
         found = found or listing.read(folder.handle)
@@ -338,7 +338,7 @@ class Scan:
                 self.exclusions[local.join(folder.path, name)] = own.value
         return False
 
-    def _not_ignored(self, frame: _Frame, folders: list[str]) -> list[str]:
+    def _not_ignored(self, frame: _DirectoryFrame, folders: list[str]) -> list[str]:
         """Return the directories that are not ignored."""
         if not frame.rules.has_custom_rules:
             return folders
