@@ -507,7 +507,7 @@ class DirectoryComparison:
             found = replace(found, copy=None)
         if has_new_mode:
             return replace(found, has_new_mode=True)
-        if synced is not None and value == synced.content and is_untouched(synced, fingerprint):
+        if synced is not None and value == synced.content and has_synced_metadata(synced, fingerprint):
             self._scan.refreshed.append((path, fingerprint, found.is_racy))
             self.is_clean &= not found.is_racy
             return None
@@ -665,7 +665,7 @@ def _matches_row(row: Row, fields: StatFields) -> bool:
     return stat.S_ISLNK(mode) and bool(row[0] == Kind.SYMLINK)
 
 
-def is_untouched(synced_state: SyncedState, now: Fingerprint) -> bool:
+def has_synced_metadata(synced_state: SyncedState, now: Fingerprint) -> bool:
     """Whether kind, mtime and executable bit equal the synced ones, given equal content."""
     synced = synced_state.fingerprint
     return (synced.kind, synced.mtime_ns, synced.executable) == (

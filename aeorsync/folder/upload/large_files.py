@@ -55,7 +55,7 @@ from aeorsync.folder.model.local import (
     chunk_ranges,
 )
 from aeorsync.folder.model.steps import Upload
-from aeorsync.folder.scan.scan import is_untouched
+from aeorsync.folder.scan.scan import has_synced_metadata
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
@@ -298,7 +298,7 @@ class LargeUploads:
         self._context.stats.bytes_sent += done.context.stats.bytes_sent
         fingerprint, content, was = done.step.fingerprint, done.step.content, step.synced
         is_same = was and content and content.hash == was.content and not step.has_new_mode
-        if was and is_same and is_untouched(was, fingerprint):
+        if was and is_same and has_synced_metadata(was, fingerprint):
             # Only the fingerprint changed, as after the disk was remounted.
             self.unchanged[step.path] = replace(was, fingerprint=fingerprint)
             return None
