@@ -46,7 +46,7 @@ from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages.collect import ChangeCollector, Changes
-from aeorsync.folder.stages.planning import PlanResult, build_plan, read_moved
+from aeorsync.folder.stages.planning import PlanResult, build_plan, hash_possibly_moved_files
 from aeorsync.folder.stages.verify import verify_changes
 from aeorsync.folder.upload.push import push
 from aeorsync.runtime import bridge
@@ -127,7 +127,7 @@ class SyncPass:
         await self._report_problems(changes, planned)
         plan = planned.plan
         if plan.remote_deletes:  # hash new files, so the guard does not count moves as deletions
-            await bridge.run(read_moved, pair.root, plan)
+            await bridge.run(hash_possibly_moved_files, pair.root, plan)
         is_dry = self._options.dry_run
         if (
             not is_dry

@@ -7,7 +7,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.folder.stages.planning import read_moved
+from aeorsync.folder.stages.planning import hash_possibly_moved_files
 
 OLD, NEW = b"old text", b"new text"
 
@@ -26,7 +26,7 @@ def test_only_a_fingerprint_that_is_not_racy_identifies_moved_content(
     was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)
     plan = Plan(uploads=[give], remote_deletes=[DeleteRemote("before", was, "")])
-    read_moved(root, plan)
+    hash_possibly_moved_files(root, plan)
     assert plan.uploads == [
         give._replace(content=file_content.content_from_bytes(found), is_unread=False)
     ]

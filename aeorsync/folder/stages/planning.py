@@ -238,7 +238,7 @@ def read_files_changed_remotely(
     return frozenset(results.failed)
 
 
-def read_moved(root: SafeRoot, plan: Plan) -> None:
+def hash_possibly_moved_files(root: SafeRoot, plan: Plan) -> None:
     """Read new files that may be moved ones, so a move is not counted as a deletion.
 
     Blocking. Files in a renamed directory keep their fingerprints and are not read again, because
