@@ -55,7 +55,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
-from aeorsync.folder.upload.batch import commit_file
+from aeorsync.folder.upload.batch import make_commit_file
 from aeorsync.folder.upload.large_files import report_rejected, send_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
@@ -469,7 +469,7 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     if modes is not None and found.path not in modes:
         raise StaleError("it no longer exists")
     mode = None if modes is None else modes[found.path]
-    files = [commit_file(path, upload.with_mode(mode, winner), mode)]
+    files = [make_commit_file(path, upload.with_mode(mode, winner), mode)]
     links = []
     if winner is not None and winner.kind is Kind.FILE:
         files.append(_resubmit_file(path, winner, has_modes=context.root.has_modes))

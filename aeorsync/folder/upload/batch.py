@@ -103,7 +103,7 @@ def build_request(
                     _make_commit_link(path, upload.target, upload.base, fingerprint.mtime_ns)
                 )
             case Kind.FILE:
-                files.append(commit_file(path, upload, bits.get(upload.path)))
+                files.append(make_commit_file(path, upload, bits.get(upload.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
             files.append(_resubmit_file(path, visible))
@@ -125,7 +125,7 @@ def build_request(
     )
 
 
-def commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
+def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
     # No content means that only the times or the executable bit changed.
     content = upload.content or (upload.synced.file_content if upload.synced else None)
