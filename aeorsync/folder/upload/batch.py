@@ -140,7 +140,7 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
         base=upload.base,
         mtime_ns=upload.fingerprint.mtime_ns,
         executable=None if mode is None else upload.fingerprint.executable,
-        mode=_print_closed(upload.restricted_bits(DEFAULT_MODE if mode is None else mode)),
+        mode=_format_file_mode(upload.restricted_bits(DEFAULT_MODE if mode is None else mode)),
         exact_mode=upload.widens_access,
     )
 
@@ -163,7 +163,7 @@ def _resubmit_file(path: str, visible: RemoteState) -> CommitFile:
 
 
 @cache
-def _print_closed(closed: int) -> str:
+def _format_file_mode(closed: int) -> str:
     """Return the mode of a file on the server that is closed to these users."""
     return print_mode(is_executable=False, closed=closed)
 
