@@ -191,7 +191,7 @@ class LargeUpload:
         return some
 
 
-class NewUpload(LargeUpload):
+class NewFileUpload(LargeUpload):
     """Uploads a large file that the server has never had, while it is read."""
 
     def __init__(self, context: PassContext, step: Upload) -> None:
@@ -328,7 +328,7 @@ class LargeUploads:
             report_rejected(context, step.path, error)
             return None
         if done is None:
-            kind = NewUpload if step.is_unread and step.synced is None else LargeUpload
+            kind = NewFileUpload if step.is_unread and step.synced is None else LargeUpload
             queue.start(
                 step.path,
                 lambda running: _can_continue(running.step, step),
