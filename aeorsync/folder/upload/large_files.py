@@ -14,7 +14,7 @@ If a file has been changing constantly for some seconds (`PassContext.keeps_chan
 uploads as many bytes as it had at the scan, provided that the file still begins with them. The
 file really had that content at one moment. The next pass uploads the rest.
 
-Each push starts the transfers of its large files and collects the finished ones (`LargeUploads`).
+Each push starts the transfers of its large files and collects the finished ones (`LargeUploadTracker`).
 """
 
 import asyncio
@@ -268,7 +268,7 @@ class NewFileUpload(LargeUpload):
         return found
 
 
-class LargeUploads:
+class LargeUploadTracker:
     """The large files of one push, which are transferred before they are committed.
 
     Attributes:

@@ -70,7 +70,7 @@ from aeorsync.folder.model.local import ancestor_folders, chunk_ids, path_and_an
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
-from aeorsync.folder.upload.large_files import LargeUploads, read_all_chunks, report_rejected
+from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
@@ -128,7 +128,7 @@ class _Push:
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._read_lock = asyncio.Lock()
         self._started_batches: deque[CommitBatch] = deque()
-        self._large = LargeUploads(context, self._progress)
+        self._large = LargeUploadTracker(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
         self._origins = Origins.empty()
@@ -512,7 +512,7 @@ class _Push:
 
 
 def _group_changes(
-    plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
+    plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploadTracker
 ) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
     blocking, deletes = _ordered_deletes(plan)
