@@ -56,7 +56,7 @@ from aeorsync.folder.model.local import (
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
 from aeorsync.folder.upload.batch import make_commit_file
-from aeorsync.folder.upload.large_files import report_rejected, send_file
+from aeorsync.folder.upload.large_files import report_rejected, upload_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
@@ -460,7 +460,7 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
         context.report_problem(found.path, ProblemReason.CLASH, text)
         return
     upload = Upload(found.path, fingerprint, found.content, "", edit.copy.etag, None)
-    await send_file(context, upload, durable=True)
+    await upload_missing_chunks(context, upload, durable=True)
     path = context.scope.absolute(edit.path)
     winner = await bridge.run(context.ledger.synced_state, edit.path)
     if winner is not None and winner.base == edit.copy.etag:

@@ -68,7 +68,7 @@ _CHUNKS_PER_READ: Final = 32
 """Chunks that are read at a time."""
 
 
-async def send_file(context: PassContext, step: Upload, *, durable: bool = False) -> None:
+async def upload_missing_chunks(context: PassContext, step: Upload, *, durable: bool = False) -> None:
     """Upload the missing chunks of a file that was already hashed.
 
     With ``durable`` the chunks are durable on return, for callers that do not resend chunks that a
@@ -113,7 +113,7 @@ class LargeUpload:
     """
 
     def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
-        """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
+        """Prepare the upload without reading anything. For ``durable`` see `upload_missing_chunks`."""
         self.step = step
         self.bytes_done = 0
         self.context = context
