@@ -39,7 +39,7 @@ class MoveSource(NamedTuple):
     base: str | None = None
 
 
-class Origins:
+class UploadOrigins:
     """The origins of a plan's uploads that have not been sent to the server yet."""
 
     def __init__(self, sources: dict[str, MoveSource | None], ids: dict[str, int]) -> None:
@@ -47,7 +47,7 @@ class Origins:
         self._ids = ids  # of the replaced directories, to be stored once the server knows
 
     @classmethod
-    def empty(cls) -> "Origins":
+    def empty(cls) -> "UploadOrigins":
         """Return an empty set of origins."""
         return cls({}, {})
 
@@ -73,10 +73,10 @@ class Origins:
         return {path: self._ids[path] for path in paths if path in self._ids}
 
 
-def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
+def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
-        return Origins.empty()  # origins would reveal plaintext names to the node
+        return UploadOrigins.empty()  # origins would reveal plaintext names to the node
     files = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {
@@ -97,7 +97,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
             # The server would take a move from a temporary name for a save of the old file.
             if source is None or temporary_names.is_temporary_for(source.path, upload.path):
                 sources[upload.path] = None
-    return Origins(sources, ids)
+    return UploadOrigins(sources, ids)
 
 
 def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, MoveSource]:

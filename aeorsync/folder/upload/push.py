@@ -71,7 +71,7 @@ from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
 from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chunks, report_rejected
-from aeorsync.folder.upload.origins import Origins, find_origins
+from aeorsync.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import end
@@ -131,7 +131,7 @@ class _Push:
         self._large = LargeUploadTracker(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
-        self._origins = Origins.empty()
+        self._origins = UploadOrigins.empty()
 
     async def run(self) -> None:
         await bridge.run(self._load_cursor_and_origins)
