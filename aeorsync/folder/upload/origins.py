@@ -199,7 +199,7 @@ def _find_directory_origins(
         if delete.kind is Kind.DIRECTORY
     ]
     left += [MoveSource(path, synced[path]) for path in replaced]
-    if by_id := _by_id(left):
+    if by_id := _index_by_directory_id(left):
         new = (upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY)
         ids = directory_ids.read_ids(root, new)
         sources |= {path: by_id.pop(one) for path, one in ids.items() if one in by_id}
@@ -226,7 +226,7 @@ def _find_refilled_directories(ledger: Ledger, plan: Plan, gone: Collection[str]
     }
 
 
-def _by_id(directories: Iterable[MoveSource]) -> dict[int, MoveSource]:
+def _index_by_directory_id(directories: Iterable[MoveSource]) -> dict[int, MoveSource]:
     """Return directories by their ids, without those whose id is unknown or ambiguous."""
     found: dict[int, MoveSource | None] = {UNKNOWN: None}
     for source in directories:
