@@ -239,7 +239,7 @@ def test_both_halves_of_a_move_are_in_the_same_commit(
     a.make(*numbered("before/", 15))
     a.sync()
     a.move("before", "after")
-    monkeypatch.setattr(push, "MAX_CHANGES", 10)
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 10)
     asked = counted(monkeypatch, SyncCalls, "commit")
     assert a.sync().moved == 15
     assert len(asked) > 2
@@ -263,7 +263,7 @@ def test_each_commit_needs_one_durable_ledger_transaction(
         return whole(ledger, durable=durable)
 
     monkeypatch.setattr(Ledger, "transaction", count)
-    monkeypatch.setattr(push, "MAX_CHANGES", 2)
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     for commits in (2, 7):
         lasting.append(0)
         a.make(*numbered(f"new{commits}-", 2 * commits))
@@ -276,7 +276,7 @@ def test_a_commit_is_recorded_during_the_next_one_even_if_that_one_fails(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
-    monkeypatch.setattr(push, "MAX_CHANGES", 2)
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     a.make(*numbered("file", 8))
     commit, record, close = SyncCalls.commit, PassContext.record_commit, TransferManager.close
     begun = [threading.Event() for _ in range(3)]
@@ -318,7 +318,7 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
 ) -> None:
     a.sync()
     asked = counted(monkeypatch, SyncCalls, "diff")
-    monkeypatch.setattr(push, "MAX_CHANGES", 2)
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
     a.make(*"01234567")
     assert (a.sync().uploaded, len(asked)) == (8, 1)
     assert (a.sync().changes, len(asked)) == (0, 2)

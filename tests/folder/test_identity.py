@@ -140,7 +140,7 @@ def test_no_commit_of_a_long_rename_lets_a_link_serve_the_new_content(
         seen.append(visit("photo" if shared == "m" else ""))
         return reply
 
-    monkeypatch.setattr(push, "MAX_CHANGES", 1)
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 1)
     monkeypatch.setattr(SyncCalls, "commit", watched)
     a.move("m", to)
     a.write("m/photo", "for Jones")

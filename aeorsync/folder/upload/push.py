@@ -81,7 +81,7 @@ from aeorsync.wire.blobs import (
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB
 
-MAX_CHANGES: Final = 2500
+MAX_CHANGES_PER_COMMIT: Final = 2500
 READ_AHEAD_BATCHES: Final = 2
 """Batches that are read while another one is committed."""
 MAX_UNCHECKED_BYTES: Final = 64 * KIB
@@ -172,7 +172,7 @@ class _Push:
         batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
         for change in _group_changes(self._plan, self._moves, self._large):
             is_too_large = change.size > 0 and batch.size + change.size > max_bytes
-            if (is_too_large and batch.count) or batch.count >= MAX_CHANGES:
+            if (is_too_large and batch.count) or batch.count >= MAX_CHANGES_PER_COMMIT:
                 yield batch
                 batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
             batch.add(change)
