@@ -86,7 +86,7 @@ READ_AHEAD_BATCHES: Final = 2
 """Batches that are read while another one is committed."""
 MAX_UNCHECKED_BYTES: Final = 64 * KIB
 """Batches up to this size are sent without asking which chunks the server has."""
-MAX_REFUSED: Final = 100
+MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
 _DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
@@ -146,7 +146,7 @@ class _Push:
                 ahead.popleft()
                 self._started_batches.popleft()
                 self._read_ahead(ahead, batches)
-                if self._rejection_count < MAX_REFUSED:
+                if self._rejection_count < MAX_REJECTIONS:
                     await self._commit(batch, chunks)
                 else:
                     self._report_unsent(batch)
@@ -336,7 +336,7 @@ class _Push:
         if batch.find_delete(path):
             self._non_empty_folders |= ancestor_folders([path])
             left = self._without_non_empty_folders(left)
-        if self._rejection_count < MAX_REFUSED:
+        if self._rejection_count < MAX_REJECTIONS:
             return left
         self._report_unsent(left)
         return CommitBatch()
@@ -503,7 +503,7 @@ class _Push:
         self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _report_unsent(self, batch: CommitBatch) -> None:
-        text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
+        text = f"it was not sent: the server refused {MAX_REJECTIONS} others before it"
         for path in (
             *(upload.path for upload in batch.uploads),
             *(delete.path for delete in batch.deletes),
