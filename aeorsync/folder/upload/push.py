@@ -88,7 +88,7 @@ MAX_UNCHECKED_BYTES: Final = 64 * KIB
 """Batches up to this size are sent without asking which chunks the server has."""
 MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
-_SMALL: Final = 32 * KIB
+_SMALL_FILE_SIZE: Final = 32 * KIB
 _DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
 _NOT_EMPTY_REMOTELY: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
@@ -226,7 +226,7 @@ class _Push:
         ]
         results = ReadResults()
         # Threads that read small files only contend with each other, so let one read at a time.
-        read_lock = self._read_lock if batch.size < len(unread) * _SMALL else nullcontext()
+        read_lock = self._read_lock if batch.size < len(unread) * _SMALL_FILE_SIZE else nullcontext()
         if unread:
             async with read_lock:
                 results, keys = await bridge.run(self._read_and_detect_keys, unread)
@@ -557,7 +557,7 @@ def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
     """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
         upload.content is not None
-        and upload.fingerprint.size <= _SMALL
+        and upload.fingerprint.size <= _SMALL_FILE_SIZE
         and upload.path not in batch.moves
     )
 
