@@ -89,7 +89,7 @@ MAX_UNCHECKED_BYTES: Final = 64 * KIB
 MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL_FILE_SIZE: Final = 32 * KIB
-_DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
+_DELETE_DENIED_MESSAGE: Final = "this key may not delete it on the server, so it will be downloaded again"
 _NOT_EMPTY_REMOTELY: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
@@ -490,7 +490,7 @@ class _Push:
             return
         if delete and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
-            self._context.report(Noted(path, _DELETE_DENIED))
+            self._context.report(Noted(path, _DELETE_DENIED_MESSAGE))
         stats = self._context.stats
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
