@@ -90,7 +90,7 @@ MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL_FILE_SIZE: Final = 32 * KIB
 _DELETE_DENIED_MESSAGE: Final = "this key may not delete it on the server, so it will be downloaded again"
-_NOT_EMPTY_REMOTELY: Final = (
+_NOT_EMPTY_REMOTELY_MESSAGE: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
@@ -486,7 +486,7 @@ class _Push:
             self._context.remaining.retry_paths.add(path)
             if path in self._context.tries:
                 self._denied.add(path)
-                self._context.report(Noted(path, _NOT_EMPTY_REMOTELY))
+                self._context.report(Noted(path, _NOT_EMPTY_REMOTELY_MESSAGE))
             return
         if delete and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
