@@ -93,7 +93,7 @@ _DELETE_DENIED_MESSAGE: Final = "this key may not delete it on the server, so it
 _NOT_EMPTY_REMOTELY_MESSAGE: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
-_FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
+_DATE_CLAMPED_MESSAGE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
 _Ready = tuple[CommitBatch, list[Chunk]]
@@ -459,7 +459,7 @@ class _Push:
                 moved.add(source)
                 context.report(Moved(source, upload.path, Side.REMOTE))
             if abs(upload.fingerprint.mtime_ns) == MAX_TIME:
-                context.report(Noted(upload.path, _FAR_DATE))
+                context.report(Noted(upload.path, _DATE_CLAMPED_MESSAGE))
         uploaded_paths = {upload.path for upload in batch.uploads}
         for delete in batch.deletes:
             stats.deleted_remote += delete.path not in uploaded_paths
