@@ -96,7 +96,7 @@ _NOT_EMPTY_REMOTELY_MESSAGE: Final = (
 _DATE_CLAMPED_MESSAGE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
-_Ready = tuple[CommitBatch, list[Chunk]]
+_PreparedBatch = tuple[CommitBatch, list[Chunk]]
 """A batch to commit, and the chunks to send with it."""
 
 
@@ -136,7 +136,7 @@ class _Push:
     async def run(self) -> None:
         await bridge.run(self._load_cursor_and_origins)
         batches = self._split_into_batches()
-        ahead: deque[asyncio.Task[_Ready]] = deque()
+        ahead: deque[asyncio.Task[_PreparedBatch]] = deque()
         try:
             while True:
                 self._read_ahead(ahead, batches)
@@ -187,7 +187,7 @@ class _Push:
             report_rejected(self._context, path, error)
 
     def _read_ahead(
-        self, ahead: deque[asyncio.Task[_Ready]], batches: Iterator[CommitBatch]
+        self, ahead: deque[asyncio.Task[_PreparedBatch]], batches: Iterator[CommitBatch]
     ) -> None:
         while len(ahead) < READ_AHEAD_BATCHES and (batch := next(batches, None)) is not None:
             self._started_batches.append(batch)
@@ -220,7 +220,7 @@ class _Push:
 
     # Reading
 
-    async def _prepare_batch(self, batch: CommitBatch) -> _Ready:
+    async def _prepare_batch(self, batch: CommitBatch) -> _PreparedBatch:
         unread = [
             upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
         ]
