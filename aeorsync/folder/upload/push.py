@@ -293,7 +293,7 @@ class _Push:
                     partial(read_all_chunks, self._context, whole) if whole else None,
                 )
             except AeorError as error:
-                if not _is_refusal(error):
+                if not _is_definite_rejection(error):
                     raise  # it may have succeeded; the next pass checks the log
                 await bridge.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
                 if isinstance(error, FullError):
@@ -562,7 +562,7 @@ def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
     )
 
 
-def _is_refusal(error: AeorError) -> bool:
+def _is_definite_rejection(error: AeorError) -> bool:
     """Whether an error proves that a commit was not applied."""
     if isinstance(error, FullError):
         return True
