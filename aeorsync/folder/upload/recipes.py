@@ -19,7 +19,7 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.deltas import MAX_DESCRIBED, Bases, Delta
 from aeorsync.wire.framing import Chunk
 
-MIN_SIZE: Final = 16 * 1024
+MIN_DELTA_CHUNK_SIZE: Final = 16 * 1024
 """A chunk that takes fewer bytes is sent whole."""
 
 
@@ -32,7 +32,7 @@ class RecipeSender:
 
     async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
-        large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
+        large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE}
         bases = {} if self._is_disabled else await bridge.run(_find_delta_bases, uploads, large)
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
