@@ -38,7 +38,7 @@ class RecipeSender:
             return list(chunks)
         requested = list(dict.fromkeys(base for some in bases.values() for base in some))
         signatures = await self._context.server.parts(requested[:MAX_DESCRIBED])
-        recipes = await bridge.run(_write, chunks, bases, signatures)
+        recipes = await bridge.run(_encode_recipes, chunks, bases, signatures)
         if not recipes:
             self._is_disabled = True
             return list(chunks)
@@ -89,7 +89,7 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     return found
 
 
-def _write(chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]) -> list[Delta]:
+def _encode_recipes(chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]) -> list[Delta]:
     """Return recipes for those chunks that then take at most half the bytes. Blocking."""
     recipes: list[Delta] = []
     for chunk in chunks:
