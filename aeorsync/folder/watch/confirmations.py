@@ -17,7 +17,7 @@ from aeorsync.folder.plan import holds
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime import bridge
 
-POLL_S: Final = 3.0
+POLL_INTERVAL_S: Final = 3.0
 MAX_PATHS: Final = 500
 """Maximum number of paths in one request. A larger hold is polled in batches."""
 
@@ -30,7 +30,7 @@ async def poll_confirmations(pair: SyncPair, triggers: PassTriggers) -> None:
     # Each confirmed version starts one pass at most, even if the guard still holds it afterwards.
     noticed: set[tuple[str, str]] = set()
     while True:
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
         with suppress(AeorError):  # a pass reports what is wrong with the server or the ledger
             if not await bridge.run(_awaits_confirmation, pair.ledger):
                 queue, noticed = [], set()
