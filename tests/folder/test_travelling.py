@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import (
     Waiting,
 )
 from aeorsync.folder.transfers import TransferManager
-from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter
+from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
@@ -186,7 +186,7 @@ async def test_idle_is_not_reported_while_a_pass_is_processing_paths() -> None:
         await until(lambda: heard)
         assert reasons.pop_next_scope(0) is not None
         report(PassStarted("local", is_full=False))
-        await asyncio.sleep(1.5 * EVERY_S)
+        await asyncio.sleep(1.5 * REPORT_INTERVAL_S)
         assert heard == [Waiting(2), PassStarted("local", is_full=False)]
         report(PassEnded(Outcome()))
         assert heard[2:] == [Waiting(), PassEnded(Outcome())]

@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import (
 from aeorsync.folder.transfers import Transfer, TransferManager
 from aeorsync.runtime.concurrency.task_group import end
 
-EVERY_S: Final = 0.25
+REPORT_INTERVAL_S: Final = 0.25
 _MIN_REPORTED_PASS_S: Final = 0.5
 """Passes shorter than this are not reported as outstanding work."""
 _BYTES_S: Final = 1.0
@@ -87,7 +87,7 @@ class ProgressMeter:
 
     async def _report_periodically(self) -> None:
         while True:
-            await asyncio.sleep(EVERY_S)
+            await asyncio.sleep(REPORT_INTERVAL_S)
             for phase, queue in self._queues():
                 if queue:
                     done, size = (
