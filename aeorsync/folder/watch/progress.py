@@ -27,7 +27,7 @@ from aeorsync.runtime.concurrency.task_group import end
 REPORT_INTERVAL_S: Final = 0.25
 _MIN_REPORTED_PASS_S: Final = 0.5
 """Passes shorter than this are not reported as outstanding work."""
-_BYTES_S: Final = 1.0
+_BYTES_REPORT_INTERVAL_S: Final = 1.0
 _MAX_LISTED_PATHS: Final = 20
 _DELAYS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
 
@@ -104,7 +104,7 @@ class ProgressMeter:
             return
         has_changed = _names(now) != _names(self._reported)
         # How many bytes are left changes all the time.
-        if has_changed or (now != self._reported and loop.time() - self._reported_at >= _BYTES_S):
+        if has_changed or (now != self._reported and loop.time() - self._reported_at >= _BYTES_REPORT_INTERVAL_S):
             self._reported, self._reported_at = now, loop.time()
             self._report(now)
 
