@@ -29,7 +29,7 @@ _MIN_REPORTED_PASS_S: Final = 0.5
 """Passes shorter than this are not reported as outstanding work."""
 _BYTES_REPORT_INTERVAL_S: Final = 1.0
 _MAX_LISTED_PATHS: Final = 20
-_DELAYS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
+_DELAY_REASONS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
 
 
 class ProgressMeter:
@@ -110,7 +110,7 @@ class ProgressMeter:
 
     def _count_outstanding(self) -> Waiting:
         late = [
-            Late(one.path, _DELAYS[phase], one.bytes_done, one.size)
+            Late(one.path, _DELAY_REASONS[phase], one.bytes_done, one.size)
             for phase, queue in self._queues()
             for one in queue
         ]
