@@ -102,7 +102,7 @@ class ProgressMeter:
         if self._began is not None and not now.paths:
             # The pass is processing these paths, so they are not done until it ends.
             return
-        has_changed = _names(now) != _names(self._reported)
+        has_changed = _summary_without_bytes(now) != _summary_without_bytes(self._reported)
         # How many bytes are left changes all the time.
         if has_changed or (now != self._reported and loop.time() - self._reported_at >= _BYTES_REPORT_INTERVAL_S):
             self._reported, self._reported_at = now, loop.time()
@@ -128,5 +128,5 @@ class ProgressMeter:
         yield Phase.PULL, list(self._traffic.downloads)
 
 
-def _names(waiting: Waiting) -> tuple[object, ...]:
+def _summary_without_bytes(waiting: Waiting) -> tuple[object, ...]:
     return waiting.paths, *((late.path, late.why) for late in waiting.late)
