@@ -31,7 +31,7 @@ from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
-from aeorsync.folder.watch.retry import describe
+from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime.command_lines import forget_command
 
 # The first match counts, because some of these classes are subclasses of others.
@@ -90,7 +90,7 @@ def is_mistyped(error: Exception, record: FolderRecord) -> bool:
 
 def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | None) -> str:
     """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
-    reason = describe(error)
+    reason = describe_error(error)
     if node is not None:
         if isinstance(error, UnauthorizedError) and uses_stored_key(node):
             return hints.access_revoked(node)

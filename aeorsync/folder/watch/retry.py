@@ -75,7 +75,7 @@ def keeps_folder_open(error: AeorError) -> bool:
     return error.retry and not isinstance(error, RootGoneError | UntrustedError)
 
 
-def describe(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Return the message of an error; for an unexpected one, also where it was raised."""
     if isinstance(error, AeorError):
         return error.message
@@ -94,7 +94,7 @@ class Retry:
         failure: The event that reported the current cause; None while the folder syncs.
     """
 
-    def __init__(self, report: Report, explain: Callable[[Exception], str] = describe) -> None:
+    def __init__(self, report: Report, explain: Callable[[Exception], str] = describe_error) -> None:
         """``explain`` returns the message that is reported for an error."""
         self.failure: Failure | None = None
         self._report = report
