@@ -41,7 +41,7 @@ _DEFAULT_MAX_PAUSE_S: Final = 15.0
 _LONG_PAUSE_S: Final = 60.0
 _PAUSE_PER_SCAN: Final = 10
 """Passes that fail again and again take at most a tenth of the time, up to `_LONG_PAUSE_S`."""
-_OFFLINE: Final = frozenset({Cause.SERVER, Cause.UNTRUSTED, Cause.REFUSED})
+_OFFLINE_CAUSES: Final = frozenset({Cause.SERVER, Cause.UNTRUSTED, Cause.REFUSED})
 _STABLE_S: Final = 10.0
 """A failure this soon after a recovery continues the backoff, so that flapping slows down."""
 # The first match counts, because some of these classes are subclasses of others.
@@ -125,7 +125,7 @@ class Retry:
                 seconds, min(_PAUSE_PER_SCAN * (_now() - self._opened_at), _LONG_PAUSE_S)
             )
         self._opened_at = None
-        kind = Offline if cause in _OFFLINE else Blocked
+        kind = Offline if cause in _OFFLINE_CAUSES else Blocked
         # A file name in it may not be UTF-8, which JSON cannot hold.
         reason = self._explain(error).encode(errors="backslashreplace").decode()
         failure = kind(reason, seconds, cause)
