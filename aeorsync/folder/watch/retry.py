@@ -42,7 +42,7 @@ _LONG_PAUSE_S: Final = 60.0
 _PAUSE_PER_SCAN: Final = 10
 """Passes that fail again and again take at most a tenth of the time, up to `_LONG_PAUSE_S`."""
 _OFFLINE_CAUSES: Final = frozenset({Cause.SERVER, Cause.UNTRUSTED, Cause.REFUSED})
-_STABLE_S: Final = 10.0
+_BACKOFF_RESET_S: Final = 10.0
 """A failure this soon after a recovery continues the backoff, so that flapping slows down."""
 # The first match counts, because some of these classes are subclasses of others.
 _CAUSES: Final[tuple[tuple[type[Exception], Cause], ...]] = (
@@ -112,7 +112,7 @@ class Retry:
 
         A caller that ``is_listening`` to the server's events notices its return without attempts.
         """
-        if self.failure is None and _now() - self._recovered_at >= _STABLE_S:
+        if self.failure is None and _now() - self._recovered_at >= _BACKOFF_RESET_S:
             self._failures = 0
         self._failures += 1
         cause = cause_of(error)
