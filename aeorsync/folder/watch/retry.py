@@ -39,7 +39,7 @@ FIRST_PAUSE_S: Final = 0.5
 _MAX_PAUSE_S: Final = {Cause.FOLDER: 2.0, Cause.BUSY: 2.0, Cause.DISK: 5.0, Cause.ERROR: 60.0}
 _DEFAULT_MAX_PAUSE_S: Final = 15.0
 _LONG_PAUSE_S: Final = 60.0
-_PAUSE_PER_SCAN: Final = 10
+_PAUSE_TO_SCAN_RATIO: Final = 10
 """Passes that fail again and again take at most a tenth of the time, up to `_LONG_PAUSE_S`."""
 _OFFLINE_CAUSES: Final = frozenset({Cause.SERVER, Cause.UNTRUSTED, Cause.REFUSED})
 _BACKOFF_RESET_S: Final = 10.0
@@ -122,7 +122,7 @@ class Retry:
         seconds = backoff(self._failures, FIRST_PAUSE_S, maximum, randomness.fraction())
         if self.failure is not None and self._opened_at is not None:
             seconds = max(
-                seconds, min(_PAUSE_PER_SCAN * (_now() - self._opened_at), _LONG_PAUSE_S)
+                seconds, min(_PAUSE_TO_SCAN_RATIO * (_now() - self._opened_at), _LONG_PAUSE_S)
             )
         self._opened_at = None
         kind = Offline if cause in _OFFLINE_CAUSES else Blocked
