@@ -41,7 +41,7 @@ from aeorsync.folder.watch.watch import IgnorePredicate, Watch, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
-SLICE: Final = 2000
+MAX_PATHS_PER_PASS: Final = 2000
 """Maximum number of paths that one pass scans, most recent first."""
 _ECHO_S: Final = 0.3
 MAX_ECHO_S: Final = 3.0
@@ -216,7 +216,7 @@ class PassTriggers:
             self._deferred.clear()
             self._consume_remote_changes()
             return ScanScope("retry" if is_retry else "interval", None)
-        paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
+        paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), MAX_PATHS_PER_PASS)))
         if is_retry or has_remote_changes or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
             return ScanScope(
@@ -225,7 +225,7 @@ class PassTriggers:
         if paths:
             self._read_own_changes_at = min(now + _ECHO_S, self._read_own_changes_deadline)
         else:
-            count = min(len(self._deferred), SLICE)
+            count = min(len(self._deferred), MAX_PATHS_PER_PASS)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
         return ScanScope("local", paths, remote=False)
 

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLICE, PassTriggers
+from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_ECHO_S, MAX_PATHS_PER_PASS, PassTriggers
 
 SOME = frozenset({"x"})
 
@@ -20,9 +20,9 @@ def test_a_local_change_is_scanned_once() -> None:
 
 def test_the_latest_changes_go_first() -> None:
     reasons = PassTriggers()
-    reasons.add_local(map(str, range(SLICE + 1)))
+    reasons.add_local(map(str, range(MAX_PATHS_PER_PASS + 1)))
     reasons.add_local(["0"])
-    latest = frozenset({"0", *map(str, range(2, SLICE + 1))})
+    latest = frozenset({"0", *map(str, range(2, MAX_PATHS_PER_PASS + 1))})
     assert reasons.pop_next_scope(0) == ScanScope("local", latest, remote=False)
     assert reasons.pop_next_scope(0) == ScanScope("local", frozenset({"1"}), remote=False)
 
