@@ -43,10 +43,10 @@ from aeorsync.runtime.concurrency.backoff import backoff
 
 MAX_PATHS_PER_PASS: Final = 2000
 """Maximum number of paths that one pass scans, most recent first."""
-_ECHO_S: Final = 0.3
+_OWN_CHANGES_DELAY_S: Final = 0.3
 MAX_ECHO_S: Final = 3.0
 """After a pass that changed much, the client reads the server's report of it once nothing has
-changed here for `_ECHO_S`, and at the latest after `MAX_ECHO_S`.
+changed here for `_OWN_CHANGES_DELAY_S`, and at the latest after `MAX_ECHO_S`.
 """
 _CHANGING_RETRY_S: Final = 0.1
 MAX_CHANGING_RETRY_S: Final = 30.0
@@ -163,7 +163,7 @@ class PassTriggers:
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
-            self._read_own_changes_at, self._read_own_changes_deadline = now + _ECHO_S, now + MAX_ECHO_S
+            self._read_own_changes_at, self._read_own_changes_deadline = now + _OWN_CHANGES_DELAY_S, now + MAX_ECHO_S
 
     def schedule_retries(
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
@@ -223,7 +223,7 @@ class PassTriggers:
                 reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry
             )
         if paths:
-            self._read_own_changes_at = min(now + _ECHO_S, self._read_own_changes_deadline)
+            self._read_own_changes_at = min(now + _OWN_CHANGES_DELAY_S, self._read_own_changes_deadline)
         else:
             count = min(len(self._deferred), MAX_PATHS_PER_PASS)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
