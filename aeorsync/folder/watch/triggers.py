@@ -44,9 +44,9 @@ from aeorsync.runtime.concurrency.backoff import backoff
 MAX_PATHS_PER_PASS: Final = 2000
 """Maximum number of paths that one pass scans, most recent first."""
 _OWN_CHANGES_DELAY_S: Final = 0.3
-MAX_ECHO_S: Final = 3.0
+MAX_OWN_CHANGES_DELAY_S: Final = 3.0
 """After a pass that changed much, the client reads the server's report of it once nothing has
-changed here for `_OWN_CHANGES_DELAY_S`, and at the latest after `MAX_ECHO_S`.
+changed here for `_OWN_CHANGES_DELAY_S`, and at the latest after `MAX_OWN_CHANGES_DELAY_S`.
 """
 _CHANGING_RETRY_S: Final = 0.1
 MAX_CHANGING_RETRY_S: Final = 30.0
@@ -163,7 +163,7 @@ class PassTriggers:
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
-            self._read_own_changes_at, self._read_own_changes_deadline = now + _OWN_CHANGES_DELAY_S, now + MAX_ECHO_S
+            self._read_own_changes_at, self._read_own_changes_deadline = now + _OWN_CHANGES_DELAY_S, now + MAX_OWN_CHANGES_DELAY_S
 
     def schedule_retries(
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_ECHO_S, MAX_PATHS_PER_PASS, PassTriggers
+from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_OWN_CHANGES_DELAY_S, MAX_PATHS_PER_PASS, PassTriggers
 
 SOME = frozenset({"x"})
 
@@ -82,7 +82,7 @@ def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_large=True)
     now = 0.0
-    while now < MAX_ECHO_S:
+    while now < MAX_OWN_CHANGES_DELAY_S:
         reasons.add_local(["x"])
         assert reasons.pop_next_scope(now) == ScanScope("local", SOME, remote=False)
         now += 0.1
