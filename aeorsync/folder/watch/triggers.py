@@ -51,7 +51,7 @@ changed here for `_OWN_CHANGES_DELAY_S`, and at the latest after `MAX_OWN_CHANGE
 _CHANGING_RETRY_S: Final = 0.1
 MAX_CHANGING_RETRY_S: Final = 30.0
 """Initial and maximum delay between retries of a path that keeps changing."""
-_REFUSED_S: Final = 5.0
+_PROBLEM_RETRY_S: Final = 5.0
 _MAX_REFUSED_S: Final = 300.0
 """Initial and maximum delay between retries after a disk error."""
 _MAX_MISSING_S: Final = 10.0
@@ -180,7 +180,7 @@ class PassTriggers:
         elif was_retry or self._problem_retry_at is None:
             is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
             maximum = _MAX_MISSING_S if is_missing else _MAX_REFUSED_S
-            self._problem_retry_s = min(max(self._problem_retry_s * 2, _REFUSED_S), maximum)
+            self._problem_retry_s = min(max(self._problem_retry_s * 2, _PROBLEM_RETRY_S), maximum)
             self._problem_retry_at = now + self._problem_retry_s
 
     def pop_next_scope(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
