@@ -54,7 +54,7 @@ MAX_CHANGING_RETRY_S: Final = 30.0
 _PROBLEM_RETRY_S: Final = 5.0
 _MAX_PROBLEM_RETRY_S: Final = 300.0
 """Initial and maximum delay between retries after a disk error."""
-_MAX_MISSING_S: Final = 10.0
+_MAX_MISSING_CONTENT_RETRY_S: Final = 10.0
 """The maximum while content is missing on the server: no event tells when it arrives."""
 _RETRIED: Final = frozenset(
     (ProblemReason.DISK, ProblemReason.UNHEARD, ProblemReason.MISSING_CONTENT)
@@ -179,7 +179,7 @@ class PassTriggers:
             self._problem_retry_s, self._problem_retry_at = 0.0, None
         elif was_retry or self._problem_retry_at is None:
             is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
-            maximum = _MAX_MISSING_S if is_missing else _MAX_PROBLEM_RETRY_S
+            maximum = _MAX_MISSING_CONTENT_RETRY_S if is_missing else _MAX_PROBLEM_RETRY_S
             self._problem_retry_s = min(max(self._problem_retry_s * 2, _PROBLEM_RETRY_S), maximum)
             self._problem_retry_at = now + self._problem_retry_s
 
