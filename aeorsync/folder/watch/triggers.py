@@ -56,7 +56,7 @@ _MAX_PROBLEM_RETRY_S: Final = 300.0
 """Initial and maximum delay between retries after a disk error."""
 _MAX_MISSING_CONTENT_RETRY_S: Final = 10.0
 """The maximum while content is missing on the server: no event tells when it arrives."""
-_RETRIED: Final = frozenset(
+_RETRYABLE_REASONS: Final = frozenset(
     (ProblemReason.DISK, ProblemReason.UNHEARD, ProblemReason.MISSING_CONTENT)
 )
 CONNECTED: Final = "connected"
@@ -169,7 +169,7 @@ class PassTriggers:
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
     ) -> None:
         """Schedule retries for those problems of a pass that may be temporary."""
-        again = [problem for problem in problems if problem.why in _RETRIED]
+        again = [problem for problem in problems if problem.why in _RETRYABLE_REASONS]
         paths = {problem.path for problem in again}
         was_retry = scan_scope.reason == "retry" or scan_scope.paths is None
         is_late = any(one.why is ProblemReason.UNHEARD for one in again)
