@@ -62,7 +62,7 @@ _RETRYABLE_REASONS: Final = frozenset(
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 """Reported by the client when it loses the server. It does not end a pass's retry delay."""
-KINDS: Final = (
+SUBSCRIBED_EVENT_KINDS: Final = (
     CONNECTED,
     DISCONNECTED,
     "entries_created",
@@ -254,7 +254,7 @@ async def listen_to_server(server: Server, scope: RemoteScope, triggers: PassTri
     prefix = scope.prefix or None
     while True:
         try:
-            async with aclosing(server.events(KINDS, prefix=prefix)) as events:
+            async with aclosing(server.events(SUBSCRIBED_EVENT_KINDS, prefix=prefix)) as events:
                 async for event in events:
                     triggers.add_remote(
                         _paths_of(event, scope), event.payload.get("root_hash", "")
