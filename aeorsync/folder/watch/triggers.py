@@ -71,7 +71,7 @@ SUBSCRIBED_EVENT_KINDS: Final = (
     "versions_restored",
     "reset",
 )
-_RETRY_S: Final = 5.0
+_RECONNECT_DELAY_S: Final = 5.0
 
 
 class PassTriggers:
@@ -263,7 +263,7 @@ async def listen_to_server(server: Server, scope: RemoteScope, triggers: PassTri
             # The pass reports the error; this only has to listen when the server is back.
             if error.retry:
                 triggers.add_remote(())
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(_RECONNECT_DELAY_S)
 
 
 def _paths_of(event: Any, scope: RemoteScope) -> list[str] | None:  # noqa: ANN401  # of any server
