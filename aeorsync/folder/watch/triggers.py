@@ -303,7 +303,7 @@ async def listen_to_folder(
             paths = frozenset(path for path in paths if not _is_excluded(path, excluded))
             if not paths:
                 continue
-        triggers.add_local(paths if root.preserves_names else _as_named(paths))
+        triggers.add_local(paths if root.preserves_names else _to_ascii_ancestors(paths))
 
 
 def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
@@ -312,7 +312,7 @@ def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
     return not is_rechecked and not excluded.keys().isdisjoint(local.path_and_ancestors(path))
 
 
-def _as_named(paths: Collection[str] | None) -> Collection[str] | None:
+def _to_ascii_ancestors(paths: Collection[str] | None) -> Collection[str] | None:
     """Replace non-ASCII paths, which the kernel may spell differently, with an ancestor."""
     sure = {
         next((one for one in local.path_and_ancestors(path) if one.isascii()), "")
