@@ -48,7 +48,7 @@ from aeorsync.runtime.disk.open_files import entries
 MAX_PATHS: Final = 100_000
 """Maximum number of changed paths reported individually. More cause a full scan."""
 SMALL_BURST_PATHS: Final = 8
-_STILL_S: Final = 1.0
+_WRITE_QUIET_S: Final = 1.0
 _MAX_WRITING_S: Final = 2.5
 """A file that is written to all the time is reported so long after it began, again and again."""
 _LONGEST: Final = 10
@@ -399,7 +399,7 @@ class Watch:
                     self._record_change(path, now)
                 case FileChange.WRITING:
                     since = self._writing_since.setdefault(path, now)
-                    self._writing[path] = min(now + _STILL_S, since + _MAX_WRITING_S)
+                    self._writing[path] = min(now + _WRITE_QUIET_S, since + _MAX_WRITING_S)
                     if path not in self._reported_while_open:
                         # The file was just created and is not complete yet.
                         self._paths.discard(path)
