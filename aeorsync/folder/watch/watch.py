@@ -51,7 +51,7 @@ SMALL_BURST_PATHS: Final = 8
 _WRITE_QUIET_S: Final = 1.0
 _MAX_WRITING_S: Final = 2.5
 """A file that is written to all the time is reported so long after it began, again and again."""
-_LONGEST: Final = 10
+_MAX_BURST_QUIET_PERIODS: Final = 10
 """A continuing burst is reported after this many quiet periods."""
 _REST: Final = 20
 """On shared disks, the scan interval is at least this many times the listing time."""
@@ -453,7 +453,7 @@ class Watch:
             wait = min(self._timing.small_burst_quiet, quiet) if is_few else quiet
             if is_few and self._possible_partial_saves.isdisjoint(self._paths):
                 wait = 0.0
-            due = min(due, self._last + wait, self._began + _LONGEST * quiet)
+            due = min(due, self._last + wait, self._began + _MAX_BURST_QUIET_PERIODS * quiet)
         return max(now, due)
 
     def _pop_changes(self, now: float) -> frozenset[str] | None:
