@@ -53,7 +53,7 @@ _MAX_WRITING_S: Final = 2.5
 """A file that is written to all the time is reported so long after it began, again and again."""
 _MAX_BURST_QUIET_PERIODS: Final = 10
 """A continuing burst is reported after this many quiet periods."""
-_REST: Final = 20
+_RESCAN_TO_LISTING_RATIO: Final = 20
 """On shared disks, the scan interval is at least this many times the listing time."""
 NOT_ALL_WATCHED: Final = "not every folder can be watched"
 _LIMITED: Final = (
@@ -343,7 +343,7 @@ class Watch:
             await self.__aexit__()
             raise
         if self._root.is_network_share:
-            soon = max(self._timing.poll, _REST * (self._loop.time() - self._last_full_scan))
+            soon = max(self._timing.poll, _RESCAN_TO_LISTING_RATIO * (self._loop.time() - self._last_full_scan))
             self._rescan = min(self._rescan, soon)
         return self
 

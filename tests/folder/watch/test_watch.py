@@ -274,7 +274,7 @@ async def test_without_reliable_inotify_the_watcher_polls_and_names_any_limit_re
 ) -> None:
     *fault, limit = UNSEEN[why]
     monkeypatch.setattr(*fault)
-    monkeypatch.setattr(watch_module, "_REST", 0)
+    monkeypatch.setattr(watch_module, "_RESCAN_TO_LISTING_RATIO", 0)
     async with watching(root, OFTEN, says=limit) as watch, asyncio.timeout(10):
         for _ in range(3):
             assert await watch.changed() is None
