@@ -56,7 +56,7 @@ _MAX_BURST_QUIET_PERIODS: Final = 10
 _RESCAN_TO_LISTING_RATIO: Final = 20
 """On shared disks, the scan interval is at least this many times the listing time."""
 NOT_ALL_WATCHED: Final = "not every folder can be watched"
-_LIMITED: Final = (
+_LIMITED_MESSAGE: Final = (
     NOT_ALL_WATCHED + "; all are looked at every {poll:g} s instead, which is slower."
     " Nothing is missed. To watch all, allow more: sysctl fs.inotify.{limit}"
 )
@@ -420,7 +420,7 @@ class Watch:
 
     def _fall_back_to_polling(self) -> None:
         if not self._is_limited and inotify.available():
-            text = _LIMITED.format(poll=self._timing.poll, limit=self._exhausted_limit)
+            text = _LIMITED_MESSAGE.format(poll=self._timing.poll, limit=self._exhausted_limit)
             self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
         self._ready.set()
