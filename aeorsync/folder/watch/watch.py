@@ -73,7 +73,7 @@ _MASK: Final = (
     | Mask.ONLY_FOLDER
     | Mask.NO_UNLINKED
 )
-_SELF: Final = Mask.DELETE_SELF | Mask.MOVE_SELF | Mask.UNMOUNT
+_SELF_EVENTS_MASK: Final = Mask.DELETE_SELF | Mask.MOVE_SELF | Mask.UNMOUNT
 _FIRST_MS: Final = 2
 """Time to gather events after an idle period, enough for saving one small file."""
 _GATHER_MS: Final = 10
@@ -202,7 +202,7 @@ class InotifyFeed:
             self._forget_watch(event.watch)
         elif not event.name:
             # For a folder below the root, the folder that holds it delivers an event as well.
-            if mask & _SELF and not folder:
+            if mask & _SELF_EVENTS_MASK and not folder:
                 yield FileChange.EVERYTHING, ""
         else:
             yield from self._translate_entry_event(local.join(folder, event.name), mask)
