@@ -74,7 +74,7 @@ _MASK: Final = (
     | Mask.NO_UNLINKED
 )
 _SELF_EVENTS_MASK: Final = Mask.DELETE_SELF | Mask.MOVE_SELF | Mask.UNMOUNT
-_FIRST_MS: Final = 2
+_IDLE_GATHER_MS: Final = 2
 """Time to gather events after an idle period, enough for saving one small file."""
 _GATHER_MS: Final = 10
 """The same while events keep arriving. Waking for each one would slow other threads."""
@@ -168,7 +168,7 @@ class InotifyFeed:
             is_busy = bool(happened.poll(_REST_MS))
             if not is_busy:
                 happened.poll()
-            if stopped.poll(_GATHER_MS if is_busy else _FIRST_MS):
+            if stopped.poll(_GATHER_MS if is_busy else _IDLE_GATHER_MS):
                 return
             if changes := list(self._read_events()):
                 deliver(changes)
