@@ -76,7 +76,7 @@ _MASK: Final = (
 _SELF_EVENTS_MASK: Final = Mask.DELETE_SELF | Mask.MOVE_SELF | Mask.UNMOUNT
 _IDLE_GATHER_MS: Final = 2
 """Time to gather events after an idle period, enough for saving one small file."""
-_GATHER_MS: Final = 10
+_BUSY_GATHER_MS: Final = 10
 """The same while events keep arriving. Waking for each one would slow other threads."""
 _REST_MS: Final = 50
 
@@ -168,7 +168,7 @@ class InotifyFeed:
             is_busy = bool(happened.poll(_REST_MS))
             if not is_busy:
                 happened.poll()
-            if stopped.poll(_GATHER_MS if is_busy else _IDLE_GATHER_MS):
+            if stopped.poll(_BUSY_GATHER_MS if is_busy else _IDLE_GATHER_MS):
                 return
             if changes := list(self._read_events()):
                 deliver(changes)
