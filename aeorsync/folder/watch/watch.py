@@ -78,7 +78,7 @@ _IDLE_GATHER_MS: Final = 2
 """Time to gather events after an idle period, enough for saving one small file."""
 _BUSY_GATHER_MS: Final = 10
 """The same while events keep arriving. Waking for each one would slow other threads."""
-_REST_MS: Final = 50
+_IDLE_THRESHOLD_MS: Final = 50
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,7 +165,7 @@ class InotifyFeed:
         for handle in (self._queue, self._wake):
             happened.register(handle, select.POLLIN)
         while True:
-            is_busy = bool(happened.poll(_REST_MS))
+            is_busy = bool(happened.poll(_IDLE_THRESHOLD_MS))
             if not is_busy:
                 happened.poll()
             if stopped.poll(_BUSY_GATHER_MS if is_busy else _IDLE_GATHER_MS):
