@@ -314,7 +314,11 @@ class FolderSync:
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         transfers = self._open_pair.transfers
-        while (scan_scope := triggers.pop_next_scope(_now(), has_finished_transfer=transfers.has_finished)) is None:
+        while (
+            scan_scope := triggers.pop_next_scope(
+                _now(), has_finished_transfer=transfers.has_finished
+            )
+        ) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(triggers.next_due_time()):

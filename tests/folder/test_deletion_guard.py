@@ -252,7 +252,7 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
 async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_others(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.folder.watch.confirmations.POLL_S", 0.01)
+    monkeypatch.setattr("aeorsync.folder.watch.confirmations.POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr("aeorsync.folder.watch.confirmations.MAX_PATHS", 4)
     a.options = Options(exclude=("photos",))
     await asyncio.to_thread(b.make, *PHOTOS, *NOTES)

@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import release_deletions
-from aeorsync.folder.watch.watch import Watch
+from aeorsync.folder.watch.watch import FolderWatcher
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
@@ -55,14 +55,14 @@ async def is_gone(who: Person, *paths: str) -> None:
 
 
 async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -> None:
-    enter = Watch.__aenter__
+    enter = FolderWatcher.__aenter__
 
-    async def late(watch: Watch) -> Watch:
+    async def late(watch: FolderWatcher) -> FolderWatcher:
         await asyncio.sleep(0.3)
         a.make("late.txt")
         return await enter(watch)
 
-    with patch.object(Watch, "__aenter__", late):
+    with patch.object(FolderWatcher, "__aenter__", late):
         async with watched(a):
             await is_sent(a, "late.txt")
 
@@ -159,7 +159,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_edited: bool
 ) -> None:
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
-    monkeypatch.setattr("aeorsync.folder.watch.triggers._ECHO_S", 1.5)
+    monkeypatch.setattr("aeorsync.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
     b.make(*(f"many/{number}" for number in range(MANY)))
     client = Recording(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
     async with watching(a, client):

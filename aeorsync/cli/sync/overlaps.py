@@ -242,7 +242,9 @@ def _includes(top: Path, sign: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
-            return PathFilter(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(inner)
+            return PathFilter(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(
+                inner
+            )
     return True
 
 

@@ -85,7 +85,9 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
         # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
         chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))
-        counts = {side: count for side in chosen if (count := holds.release_deletions(ledger, side))}
+        counts = {
+            side: count for side in chosen if (count := holds.release_deletions(ledger, side))
+        }
     if not (forged or counts):
         where = f" {holds.SIDE_PHRASES[sides[0]]}" if len(sides) == 1 else ""
         reason = f"no deletions are held{where} in {name}; nothing was changed"

@@ -11,8 +11,8 @@
 
 A disk may be unmounted later. Its mount point is then an empty directory, although nobody deleted
 anything. The exclusion is therefore recorded, and the synced state at and below the path is
-dropped. From then on the path is ignored (`ignore.Ignore.with_exclusions`), and nothing in it is read,
-written, uploaded or deleted.
+dropped. From then on the path is ignored (`ignore.Ignore.with_exclusions`), and nothing in it is
+read, written, uploaded or deleted.
 """
 
 import shlex
@@ -43,8 +43,8 @@ from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""The exclusion kind of a link that leaves the folder. See also `DISK_EXCLUSION`, `PRIVATE_EXCLUSION` and
-`InternalFileKind`."""
+"""The exclusion kind of a link that leaves the folder. See also `DISK_EXCLUSION`,
+`PRIVATE_EXCLUSION` and `InternalFileKind`."""
 _KEY_FILE_KINDS: Final = frozenset(
     {InternalFileKind.IDENTITY.value, InternalFileKind.LOGIN.value, InternalFileKind.CACHE.value}
 )
@@ -88,7 +88,11 @@ def refresh(
     if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
-        found |= {path: DISK_EXCLUSION for path, _, text in problems if text == path + _LEGACY_MOUNT_MESSAGE}
+        found |= {
+            path: DISK_EXCLUSION
+            for path, _, text in problems
+            if text == path + _LEGACY_MOUNT_MESSAGE
+        }
     record(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_exclusions = True
     ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]

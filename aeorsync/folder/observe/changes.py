@@ -70,8 +70,8 @@ class RemoteReport(msgspec.Struct):
         paths: Paths that have a new pending change.
         is_listing: Whether the server listed everything, as it does when the key's rules changed.
         recreated: Paths that were deleted on both sides and exist on the server again.
-        recovered_paths: Paths where a commit without a response turned out to have succeeded. They may
-            have been scanned before that was known.
+        recovered_paths: Paths where a commit without a response turned out to have succeeded. They
+            may have been scanned before that was known.
         unreported_edits: Paths that were edited locally and that the server should report as
             changed, but does not.
     """
@@ -133,7 +133,9 @@ class RemoteChangeReader:
                 self._journal.cursor, self._journal.knows_permissions = None, True
         return self._journal.cursor
 
-    async def _read_changes(self, cursor: str | None, *, may_doubt_server: bool = True) -> set[str]:
+    async def _read_changes(
+        self, cursor: str | None, *, may_doubt_server: bool = True
+    ) -> set[str]:
         changed: set[str] = set()
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
@@ -268,7 +270,9 @@ class RemoteChangeReader:
     def _record_root_state(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
         top, changes = self._context.scope.prefix, page.changes
-        self._has_remote_root |= not top or any(one.path == top for one in changes.directories_added)
+        self._has_remote_root |= not top or any(
+            one.path == top for one in changes.directories_added
+        )
         if any(one.path == top for one in changes.directories_deleted):
             self._journal.remote_root_gone = True
 
@@ -314,7 +318,11 @@ class RemoteChangeReader:
     def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
-            gone = self._record_unreported() if listed is None else self._record_unlisted_as_deleted(listed)
+            gone = (
+                self._record_unreported()
+                if listed is None
+                else self._record_unlisted_as_deleted(listed)
+            )
             # If we are killed before everything is listed, the next pass begins with the listing.
             has_to_list = listed is None and self._has_lost_deletions
             self._journal.cursor = None if has_to_list else cursor

@@ -39,7 +39,9 @@ RECHECK_DELAY_S: Final = 0.5
 _IMPOSSIBLE_CONTENT: Final = b"\0"
 """A content value that matches no file or symlink."""
 _DROPPED_MESSAGE: Final = "it is gone on the node, and nobody with the key deleted it"
-_ROLLED_BACK_MESSAGE: Final = "the node has dropped a version of it that nobody with the key replaced"
+_ROLLED_BACK_MESSAGE: Final = (
+    "the node has dropped a version of it that nobody with the key replaced"
+)
 _ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
 
 
@@ -70,8 +72,12 @@ async def defer_forged_paths(
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
-    released = await bridge.run(_apply_releases, context, forged, remote_states, may_upload=may_upload)
-    newly_forged = await bridge.run(_record_forged, context.ledger, forged, remote_states, released)
+    released = await bridge.run(
+        _apply_releases, context, forged, remote_states, may_upload=may_upload
+    )
+    newly_forged = await bridge.run(
+        _record_forged, context.ledger, forged, remote_states, released
+    )
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - newly_forged - released):
@@ -104,7 +110,9 @@ def _exempt_paths(
         return is_deleted_again or context.root.fingerprint(path) is not None
 
     unseen = (
-        () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.never_seen)
+        ()
+        if context.ledger.journal.server_in_doubt
+        else filter(is_sent_again, response.never_seen)
     )
     return response.late.union(response.hidden, response.current, unseen)
 
@@ -135,7 +143,11 @@ def _find_forged(
         gone = deleted.get(path, {})
         if not covers(merge_histories((remote_history, gone)), local_history):
             forged[path] = _ROLLED_BACK_MESSAGE if remote_history else _DROPPED_MESSAGE
-        elif remote_history and not covers(local_history, remote_history) and not any(one.deleted for one in losers):
+        elif (
+            remote_history
+            and not covers(local_history, remote_history)
+            and not any(one.deleted for one in losers)
+        ):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = merge_histories((gone, Marked.parse(tombstone.version).history))
             if covers(gone, remote_history):

@@ -95,7 +95,11 @@ def match_sent_change(
     versions += [(loser, loser.etag) for loser in remote_state.losers]
     for row in rows:
         for remote_version, base in versions:
-            known = row.to_synced_state(base, remote_version.version) if row.matches_remote(remote_version) else None
+            known = (
+                row.to_synced_state(base, remote_version.version)
+                if row.matches_remote(remote_version)
+                else None
+            )
             if known is not None:
                 context.ledger.record_synced([(path, known)])
                 return True
@@ -142,7 +146,9 @@ def _unapplied_changes(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
     for path, row in ledger.pending():
         state, synced = remote.decode(row), ledger.synced_state(path)
         # Unless the parent is synced, the file system may have matched another directory.
-        is_parent_synced = not local.parent(path) or ledger.synced_state(local.parent(path)) is not None
+        is_parent_synced = (
+            not local.parent(path) or ledger.synced_state(local.parent(path)) is not None
+        )
         if state is None or state.kind == Kind.DIRECTORY or not is_parent_synced:
             continue
         if synced is None or (synced.version != state.version and not _is_chmod(synced, state)):

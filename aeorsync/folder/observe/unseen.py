@@ -109,7 +109,10 @@ async def query_version_status(
     except NotFoundError as error:
         text = "the server cannot say which versions it has seen: it is too old"
         raise UnavailableError(f"{text}. Nothing was changed") from error
-    current = versions.keys() & set(map(relative, reply.stands)) - resurrected.keys() - tombstoned_directories
+    current = (
+        versions.keys()
+        & set(map(relative, reply.stands)) - resurrected.keys() - tombstoned_directories
+    )
     hidden = versions.keys() & set(map(relative, reply.hidden)) - tombstoned_directories
     if hidden:
         await bridge.run(_record_hidden, context.ledger, hidden)
@@ -135,7 +138,11 @@ async def query_version_status(
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
     emptied = _resurrected_directories(rows, resurrected)
-    emptied |= {path for path in tombstoned_directories if not emptied.isdisjoint(local.path_and_ancestors(path))}
+    emptied |= {
+        path
+        for path in tombstoned_directories
+        if not emptied.isdisjoint(local.path_and_ancestors(path))
+    }
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (not_seen | emptied) - late
@@ -152,7 +159,9 @@ async def query_version_status(
 def _is_superseded(row: bytes, version: str) -> bool:
     """Whether the server lists nothing but a superseded version and deletions."""
     listed = remote.decode(row)
-    return listed is not None and listed.version == version and all(x.deleted for x in listed.losers)
+    return (
+        listed is not None and listed.version == version and all(x.deleted for x in listed.losers)
+    )
 
 
 def _resurrected_directories(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
@@ -206,7 +215,9 @@ def _versions_at_risk(
         elif path not in recreated and _needs_query(synced, row):
             versions[path] = Held(synced.version, synced.base)
     listed = {
-        path for path, one in versions.items() if _has_version(remote.decode(rows[path]), one.version)
+        path
+        for path, one in versions.items()
+        if _has_version(remote.decode(rows[path]), one.version)
     }
     return {
         path: one for path, one in versions.items() if path not in listed - resurrected.keys()
@@ -267,7 +278,9 @@ async def recheck_hidden(context: PassContext) -> None:
         }
     )
     hidden = set(reply.hidden)
-    visible = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
+    visible = {
+        path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden
+    }
     if visible:
         await bridge.run(_restore_hidden, context, visible)
 

@@ -49,7 +49,9 @@ _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfi
 _MARKER_HASH: Final = content_hash(layout.MARKER_CONTENT)
 
 
-def paths_in_moved_private_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
+def paths_in_moved_private_stores(
+    local_changes: Mapping[str, LocalChange], pending: Iterable[str]
+) -> set[str]:
     """Return the pending paths in the stores of private folders that were moved here.
 
     Their ignore file has moved away, but they must not be downloaded: the server moves the store
@@ -104,7 +106,9 @@ def adjust_remote_deletions(ledger: Ledger, selection: PathFilter, plan: Plan) -
     ]
 
 
-def adjust_local_deletions(root: SafeRoot, ledger: Ledger, selection: PathFilter, plan: Plan) -> None:
+def adjust_local_deletions(
+    root: SafeRoot, ledger: Ledger, selection: PathFilter, plan: Plan
+) -> None:
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
     directories = [
         step.path for step in plan.local_deletes if step.fingerprint.kind is Kind.DIRECTORY
@@ -149,7 +153,10 @@ def _is_remote_system_file(path: str, size: int, deleted: Container[str]) -> boo
     """Whether a file on the server is a system file that the deleted paths make useless."""
     name = local.name(path)
     if name.startswith("._"):
-        return size <= _EMPTY_APPLE_DOUBLE_SIZE and local.join(local.parent(path), name[2:]) in deleted
+        return (
+            size <= _EMPTY_APPLE_DOUBLE_SIZE
+            and local.join(local.parent(path), name[2:]) in deleted
+        )
     return program_files.is_system_file(name)
 
 
@@ -183,4 +190,6 @@ def _has_resource_fork(head: bytes) -> bool:
     """Whether an AppleDouble file has a resource fork, as old fonts and text clippings do."""
     table = head[26:][: 12 * int.from_bytes(head[24:26])]
     entries = struct.iter_unpack(">III", table[: len(table) // 12 * 12])
-    return any(kind == _RESOURCE_FORK_ENTRY_ID and size > _EMPTY_FORK_SIZE for kind, _, size in entries)
+    return any(
+        kind == _RESOURCE_FORK_ENTRY_ID and size > _EMPTY_FORK_SIZE for kind, _, size in entries
+    )

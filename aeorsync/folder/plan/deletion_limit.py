@@ -179,7 +179,9 @@ class DeletionGuard:
         message = f"{holds.describe_holds(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
         question = f"{holds.format_summary(summaries[0])}\nDelete them {holds.SIDE_PHRASES[first.side]} too?"
-        released = {path for one in decisions for path in one.confirmed if self._stored_holds.get(path)}
+        released = {
+            path for one in decisions for path in one.confirmed if self._stored_holds.get(path)
+        }
         if self._options.dry_run or not released:
             self._raise_or_report(message, first.held, question)
             return
@@ -229,7 +231,9 @@ class DeletionGuard:
 
     def _clear_holds_for_restore(self, restore: RestorePass) -> None:
         """End the holds on the restored paths, because the user requested these changes."""
-        restoring.protect_never_seen_files(self._context, self._plan, self._version_status.never_seen)
+        restoring.protect_never_seen_files(
+            self._context, self._plan, self._version_status.never_seen
+        )
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
@@ -281,7 +285,9 @@ class DeletionGuard:
             decision.forgotten = count.earlier
         return decision
 
-    def _exempt_routine_deletions(self, decision: _SideDecision, deleted: dict[str, bytes]) -> set[str]:
+    def _exempt_routine_deletions(
+        self, decision: _SideDecision, deleted: dict[str, bytes]
+    ) -> set[str]:
         """Return the moved and regenerable files. Set ``first_added_times`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
@@ -333,7 +339,9 @@ class DeletionGuard:
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_FILE_MAX_AGE_MS
         return RecentDeletion(path, content, born_ms, self._now_ms, total, is_young)
 
-    def _apply_limit(self, decision: _SideDecision, count: DeletionCount, *, was_held: bool) -> None:
+    def _apply_limit(
+        self, decision: _SideDecision, count: DeletionCount, *, was_held: bool
+    ) -> None:
         """Decide about the deletions that nobody has confirmed so far."""
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
@@ -587,7 +595,9 @@ class DeletionGuard:
     async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
         return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
-    def _record_decisions(self, decisions: list[_SideDecision], summaries: list[Hold], *, stops: bool) -> None:
+    def _record_decisions(
+        self, decisions: list[_SideDecision], summaries: list[Hold], *, stops: bool
+    ) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
         journal, recent = self._journal, self._ledger.recent
         with self._ledger.transaction(durable=bool(summaries) or any(self._held.values())):

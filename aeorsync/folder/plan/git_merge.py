@@ -50,7 +50,9 @@ from aeorsync.wire.limits import MIB
 
 _PACKED_REFS: Final = "packed-refs"
 _COMMIT_HASH_REGEX: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
-_PACKED_REF_PATTERN: Final = re.compile(rf"^({_COMMIT_HASH_REGEX}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
+_PACKED_REF_PATTERN: Final = re.compile(
+    rf"^({_COMMIT_HASH_REGEX}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE
+)
 _LOOSE_REF_PATTERN: Final = re.compile(rf"({_COMMIT_HASH_REGEX})\s*")
 _REPOSITORY_FILE_PATTERN: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
 _MAX_READ_BYTES: Final = 64 * MIB
@@ -108,7 +110,9 @@ def _find_repositories(
     """Return the path prefix of each repository that needs a merge. Blocking."""
     if is_rolled_back:
         prefixes = {
-            path[: at.start()] for path in local_changes for at in _REPOSITORY_FILE_PATTERN.finditer(f"/{path}")
+            path[: at.start()]
+            for path in local_changes
+            for at in _REPOSITORY_FILE_PATTERN.finditer(f"/{path}")
         }
     else:
         named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
@@ -117,14 +121,15 @@ def _find_repositories(
             at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
         }
     for path in rows.keys() & local_changes.keys():
-        if local.name(path) == _PACKED_REFS and _changed_on_both_sides(local_changes[path], rows[path]):
+        if local.name(path) == _PACKED_REFS and _changed_on_both_sides(
+            local_changes[path], rows[path]
+        ):
             prefixes.add(path.removesuffix(_PACKED_REFS))
     exists = context.root.exists
     return sorted(
         prefix
         for prefix in prefixes
-        if exists(f"{prefix}HEAD")
-        and (exists(f"{prefix}objects") or exists(f"{prefix}commondir"))
+        if exists(f"{prefix}HEAD") and (exists(f"{prefix}objects") or exists(f"{prefix}commondir"))
     )
 
 
@@ -171,10 +176,16 @@ class _RepositoryMerge:
             await self._read_remote(logs),
             await bridge.run(self._read_local, ["HEAD", *logs]),
         )
-        former_tips = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
-        ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - former_tips
+        former_tips = {
+            name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")
+        }
+        ahead = {
+            name for name in differ if theirs[name] in local_logs[f"logs/{name}"]
+        } - former_tips
         behind = set(differ) - ahead
-        former_tips |= await self._former_remote_tips({name: ours[name] for name in behind - former_tips})
+        former_tips |= await self._former_remote_tips(
+            {name: ours[name] for name in behind - former_tips}
+        )
         rescued = {
             name: f"{name}-rescued-{ours[name][:7]}"
             for name in behind - former_tips
@@ -184,7 +195,9 @@ class _RepositoryMerge:
         stay = ahead | (ours.keys() - theirs.keys() if _PACKED_REFS in files else set())
         if writes:
             tips = {name: ours[name] for name in stay - self._locally_changed}
-            await bridge.run(self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()})
+            await bridge.run(
+                self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()}
+            )
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
                 self._context.report(Noted(self._prefix + name, text))
@@ -200,8 +213,12 @@ class _RepositoryMerge:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._remote_file("logs/HEAD") is None:
             return set()
-        bookkeeping = {name for name in self._locally_changed if is_git_bookkeeping(self._prefix + name)}
-        bookkeeping = {name for name in bookkeeping if self._remote_file(name) or name.endswith("_HEAD")}
+        bookkeeping = {
+            name for name in self._locally_changed if is_git_bookkeeping(self._prefix + name)
+        }
+        bookkeeping = {
+            name for name in bookkeeping if self._remote_file(name) or name.endswith("_HEAD")
+        }
         # Only HEAD refers to commits that are on no branch.
         return bookkeeping | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
 
@@ -210,7 +227,9 @@ class _RepositoryMerge:
         for name in names:
             path, remote_state = self._prefix + name, self._remote_file(name)
             if remote_state is not None and path in self._local_changes:
-                fingerprint = Fingerprint(Kind.FILE, remote_state.size, executable=remote_state.executable)
+                fingerprint = Fingerprint(
+                    Kind.FILE, remote_state.size, executable=remote_state.executable
+                )
                 synced = remote_state.to_synced_state(fingerprint, None)
                 self._context.ledger.record_synced([(path, synced)])
                 self._local_changes[path] = replace(self._local_changes[path], synced=synced)
@@ -228,7 +247,11 @@ class _RepositoryMerge:
 
     def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
-        names = [name for name in self._locally_changed if name == _PACKED_REFS or name.startswith("refs/")]
+        names = [
+            name
+            for name in self._locally_changed
+            if name == _PACKED_REFS or name.startswith("refs/")
+        ]
         return {
             name: tip
             for name, tip in _read_ref_tips(self._read_local(names)).items()
@@ -311,7 +334,9 @@ def _bytes_to_text(data: bytes) -> str:
 def _read_ref_tips(files: Mapping[str, str]) -> dict[str, str]:
     """Return the commit of each branch or tag, as git reads it from these files."""
     packed = {name: tip for tip, name in _PACKED_REF_PATTERN.findall(files.get(_PACKED_REFS, ""))}
-    return packed | {name: at[1] for name, text in files.items() if (at := _LOOSE_REF_PATTERN.fullmatch(text))}
+    return packed | {
+        name: at[1] for name, text in files.items() if (at := _LOOSE_REF_PATTERN.fullmatch(text))
+    }
 
 
 def _has_newer_work(local_logs: Mapping[str, str], their_log: str, ahead: set[str]) -> bool:

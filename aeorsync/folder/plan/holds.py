@@ -90,7 +90,9 @@ def forget_held(ledger: Ledger, path: str, unrestorable: Container[str] = ()) ->
     """
     with ledger.transaction():
         held = ledger.journal.held
-        held.remove(one for one in held.all() if local.is_inside(one, path) and one not in unrestorable)
+        held.remove(
+            one for one in held.all() if local.is_inside(one, path) and one not in unrestorable
+        )
         recent = [one.path for side in Side for one in ledger.recent.deletions(side)]
         ledger.recent.forget_deletions(one for one in recent if local.is_inside(one, path))
 

@@ -3,7 +3,8 @@
 changed locally     Everything is compared again (`has_new_rules`). Neither the remote changes
                     since the cursor nor a partial scan shows which paths are now included.
 changed remotely    Ignore files are downloaded before any other step in their directory
-                    (`prioritize_ignore_files`), so a new machine does not upload the ignored files.
+                    (`prioritize_ignore_files`), so a new machine does not upload the ignored
+                    files.
 in conflict         A path is ignored if any version ignores it (`Ignore.copies`).
 """
 

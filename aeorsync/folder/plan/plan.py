@@ -334,7 +334,9 @@ class _PathStates(NamedTuple):
         assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
         is_seen = decision.base is Base.SYNCED and bool(synced.base)
-        return DeleteRemote(path, synced, synced.base if is_seen else self._base_etag(decision.base))
+        return DeleteRemote(
+            path, synced, synced.base if is_seen else self._base_etag(decision.base)
+        )
 
     def _base_etag(self, base: Base) -> str:
         match base:

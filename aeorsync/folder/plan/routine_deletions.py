@@ -25,7 +25,9 @@ from aeorsync.folder.model.events import Side
 _CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox"))
 _CACHE_TAG: Final = "CACHEDIR.TAG"
 """Cargo, pytest and other tools mark their output directories with this file."""
-_GIT_PACK_PATTERN: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)")
+_GIT_PACK_PATTERN: Final = re.compile(
+    r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)"
+)
 _PACK_GRACE_PERIOD_MS: Final = 600_000
 """How long after a pack has arrived the files that it replaces may be deleted."""
 _MAX_COPIES: Final = 8
@@ -96,7 +98,9 @@ def find_regenerable(
 
 def is_git_pack(path: str) -> bool:
     """Whether git replaces many small files by this one."""
-    return path.endswith((".pack", "packed-refs")) and _GIT_PACK_PATTERN.fullmatch(path) is not None
+    return (
+        path.endswith((".pack", "packed-refs")) and _GIT_PACK_PATTERN.fullmatch(path) is not None
+    )
 
 
 def packed_directories(paths: Iterable[str]) -> tuple[str, ...]:

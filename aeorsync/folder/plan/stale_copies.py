@@ -61,7 +61,9 @@ _TOO_MANY_MESSAGE: Final = (
     " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
     " them here too, sync again after `{release}`"
 )
-_REFILLING_MESSAGE: Final = "uploading {count} of {known} files again that were deleted on the server"
+_REFILLING_MESSAGE: Final = (
+    "uploading {count} of {known} files again that were deleted on the server"
+)
 _REMOVED_MESSAGE: Final = (
     "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
     " content. To get {which} back: {command}"
@@ -123,7 +125,9 @@ class StaleCopyFinder:
             self._report_purged(await bridge.run(self._outside_private_folders, purged))
         return sorted(self._rows.items())
 
-    def _select_candidates(self, *, is_full: bool) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
+    def _select_candidates(
+        self, *, is_full: bool
+    ) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
         """Return whether this is a fresh start, what to confirm again, and what to look up."""
         journal = self._journal
         if not is_full:
@@ -190,7 +194,9 @@ class StaleCopyFinder:
             else {}
         )
 
-    async def _filter_restorable(self, kept: Mapping[str, TrashedVersion]) -> dict[str, TrashedVersion]:
+    async def _filter_restorable(
+        self, kept: Mapping[str, TrashedVersion]
+    ) -> dict[str, TrashedVersion]:
         if not kept:
             return {}
         versions = dict(kept.values())
@@ -204,7 +210,9 @@ class StaleCopyFinder:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
-        stale = await self._filter_restorable(await bridge.run(self._match_trashed_versions, deleted))
+        stale = await self._filter_restorable(
+            await bridge.run(self._match_trashed_versions, deleted)
+        )
         spared = await bridge.run(self._keep_repositories_whole, stale)
         directories = {
             path
@@ -247,7 +255,9 @@ class StaleCopyFinder:
 
     # Comparing; all of it is blocking
 
-    def _match_trashed_versions(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
+    def _match_trashed_versions(
+        self, deleted: Mapping[str, DeletedPath]
+    ) -> dict[str, TrashedVersion]:
         """Return the files and symlinks that equal a kept version."""
         self._read_contents(path for path, one in deleted.items() if one.versions)
         equal = {}
@@ -294,7 +304,9 @@ class StaleCopyFinder:
         spared: set[str] = set()
         for directory, paths in inside.items():
             others = {
-                one for one in paths if one not in stale and _is_file_or_symlink(self._local_changes[one])
+                one
+                for one in paths
+                if one not in stale and _is_file_or_symlink(self._local_changes[one])
             }
             if local.join(directory, "HEAD") not in stale:
                 objects = local.join(directory, "objects")
@@ -343,15 +355,21 @@ class StaleCopyFinder:
 
     def _counts_if_over_limit(self, files: Collection[str]) -> dict[str, int] | None:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
-        remote_states = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
+        remote_states = {
+            path: state for path, row in self._rows.items() if (state := remote.decode(row))
+        }
         arriving = {
-            state.content for path, state in remote_states.items() if path not in self._local_changes
+            state.content
+            for path, state in remote_states.items()
+            if path not in self._local_changes
         }
         count = sum(
             _synced_state(self._local_changes[path]).content not in arriving for path in files
         )
         new = {
-            path for path, one in self._local_changes.items() if not one.synced and _is_file_or_symlink(one)
+            path
+            for path, one in self._local_changes.items()
+            if not one.synced and _is_file_or_symlink(one)
         }
         synced = self._context.ledger.count_files()
         has_shared = bool(synced or new & remote_states.keys()) or count < len(files)
@@ -398,7 +416,9 @@ def report_removed(context: PassContext) -> None:
     if removed:
         at, version = ended[removed[0]]
         context.report(
-            _make_notice(_REMOVED_MESSAGE, removed, ("aeorsync", "restore", at, "--version", version))
+            _make_notice(
+                _REMOVED_MESSAGE, removed, ("aeorsync", "restore", at, "--version", version)
+            )
         )
 
 

@@ -100,7 +100,9 @@ class WithheldFinder:
         self._unread = scan.unread.union(
             folder for folder, texts in scan.ignore_texts.items() if not texts
         )
-        self._current_texts = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
+        self._current_texts = {
+            folder: texts for folder, texts in scan.ignore_texts.items() if texts
+        }
         self._local_changes = local_changes
         self._new_paths = {
             path: is_folder(change.fingerprint)
@@ -118,9 +120,10 @@ class WithheldFinder:
         accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
         if not (accepted or recorded or self._current_texts):
             return {}
-        added = (self._no_longer_ignored(accepted, is_full=is_full) | self._find_moved_withheld(recorded)) - {
-            *recorded
-        }
+        added = (
+            self._no_longer_ignored(accepted, is_full=is_full)
+            | self._find_moved_withheld(recorded)
+        ) - {*recorded}
         recorded |= self._parent_ids(added)
         withheld = {
             path: covering[-1]
@@ -136,7 +139,9 @@ class WithheldFinder:
                 self._journal.withheld.update({path: recorded[path] for path in added})
                 if is_full and "" not in self._unread:
                     self._accept_current_rules(accepted)
-                    self._journal.withheld.remove(self._find_obsolete_records(recorded, {*withheld.values()}))
+                    self._journal.withheld.remove(
+                        self._find_obsolete_records(recorded, {*withheld.values()})
+                    )
         return withheld
 
     def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
@@ -145,10 +150,14 @@ class WithheldFinder:
         trusts_own_changes = is_full and self._options.restore is None
         texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
         rules = _StoredRules(texts)
-        outermost = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new_paths.items()}
+        outermost = {
+            rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new_paths.items()
+        }
         loosened = {
             folder
-            for folder in (texts.keys() | self._current_texts.keys() if is_full and self._unread else ())
+            for folder in (
+                texts.keys() | self._current_texts.keys() if is_full and self._unread else ()
+            )
             if _may_ignore_less(texts.get(folder, ()), self._current_texts.get(folder, ()))
             and (folder in self._current_texts or not self._is_unread(folder))
         }
@@ -186,7 +195,9 @@ class WithheldFinder:
         """Return the new paths of withheld entries whose directory was renamed."""
         known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
         names = {name for name, _ in known}
-        alike = (path for path in self._new_paths if path not in recorded and local.name(path) in names)
+        alike = (
+            path for path in self._new_paths if path not in recorded and local.name(path) in names
+        )
         ids = self._parent_ids(alike) if known else {}
         return {path for path, id_ in ids.items() if (local.name(path), id_) in known}
 
@@ -196,11 +207,15 @@ class WithheldFinder:
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 
     def _accept_current_rules(self, accepted: IgnoreFileTexts) -> None:
-        gone = [one for one in accepted.keys() - self._current_texts.keys() if not self._is_unread(one)]
+        gone = [
+            one for one in accepted.keys() - self._current_texts.keys() if not self._is_unread(one)
+        ]
         self._journal.accepted_rules.remove(gone)
         self._journal.accepted_rules.update(self._current_texts)
 
-    def _find_obsolete_records(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
+    def _find_obsolete_records(
+        self, recorded: Iterable[str], in_use: AbstractSet[str]
+    ) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
         context, rules = self._context, _StoredRules(self._current_texts)
         above_unread = local.ancestor_folders(self._unread)

@@ -78,7 +78,9 @@ class ExclusionTree(msgspec.Struct, frozen=True):
                 names[name] = None
             elif below is not None:
                 below.append(rest)
-        return cls({name: None if rest is None else cls.from_paths(rest) for name, rest in names.items()})
+        return cls(
+            {name: None if rest is None else cls.from_paths(rest) for name, rest in names.items()}
+        )
 
 
 _NO_EXCLUSIONS: Final = ExclusionTree()
@@ -122,8 +124,8 @@ class Ignore(msgspec.Struct, frozen=True):
         included: Patterns of ``--include``.
         levels: Patterns of ignore files, deepest first.
         is_included: Whether the directory itself matches ``--include``, and so all its contents.
-        only_synced_name: Normally None. If the directory's ignore file is unreadable, this is the only name in
-            the directory that is synced, or empty for none.
+        only_synced_name: Normally None. If the directory's ignore file is unreadable, this is the
+            only name in the directory that is synced, or empty for none.
         on_problem: Called with each problem of an ignore file.
         files: Digests of all ignore files found, by directory. Shared by all rules that derive
             from one `parse`.
@@ -260,13 +262,20 @@ class Ignore(msgspec.Struct, frozen=True):
             levels = (_PatternLevel(self._compile_patterns(folder.path, data)), *self.levels)
             digest, texts = content_hash(_RULES_VERSION + data), [decode_text(data)]
             for path in self.copies:
-                other = local.parent(path) == folder.path and _read_ignore_file(folder, local.name(path))
+                other = local.parent(path) == folder.path and _read_ignore_file(
+                    folder, local.name(path)
+                )
                 if other:
-                    excluded = (_PatternLevel(self._compile_patterns(folder.path, other)), *excluded)
+                    excluded = (
+                        _PatternLevel(self._compile_patterns(folder.path, other)),
+                        *excluded,
+                    )
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
         except _UnreadableRulesError as error:
-            self._report_problem(folder.path, error.why, f": {error}. Until then nothing there is synced")
+            self._report_problem(
+                folder.path, error.why, f": {error}. Until then nothing there is synced"
+            )
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
             # upload ignored files.
@@ -301,7 +310,9 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def _compile_patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
-            message = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
+            message = (
+                f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
+            )
             self._report_problem(folder, ProblemReason.UNREADABLE, message)
 
         try:

@@ -29,7 +29,9 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)
 """The stat fields of an entry that no longer exists."""
 _AFTER_TEMP_PREFIX: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
-_MARKER_FILES: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
+_MARKER_FILES: Final = frozenset(
+    {temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION}
+)
 _DIGEST_SIZE: Final = 20
 _MARSHAL_VERSION: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
@@ -44,8 +46,8 @@ class Listing(msgspec.Struct):
     Attributes:
         folders: Names of directories.
         non_folders: Names of all other entries.
-        temp_files: Names of temporary files, which are in no other list. The folder's ID file and the
-            private marker are in no list.
+        temp_files: Names of temporary files, which are in no other list. The folder's ID file and
+            the private marker are in no list.
         non_utf8_names: Names that are not UTF-8, which are in no other list.
         stats: The stats of ``others``, or None if there are too many for one slice.
     """

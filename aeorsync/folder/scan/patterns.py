@@ -168,7 +168,9 @@ def _translate_stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
         if is_first and end == len(glob):
             return r"[^\x00]*", end
         # After plain text git takes them for folders, too: `a**/b` is also `ab` and `a/x/b`.
-        if glob[end : end + 1] == "/" and (is_first or not _GLOB_SPECIAL_CHARS.search(glob, 0, at)):
+        if glob[end : end + 1] == "/" and (
+            is_first or not _GLOB_SPECIAL_CHARS.search(glob, 0, at)
+        ):
             return "(?:.*/)?", end + 1
     return f"{_NAME_CHAR_REGEX}*", end
 

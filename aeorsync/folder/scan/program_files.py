@@ -82,7 +82,9 @@ def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     if name.startswith(".#") or name.endswith(".crdownload"):
         return True
     if name.startswith("."):
-        return name.endswith(_VIM_SWAP_SUFFIXES) or (name.startswith(".~lock.") and name.endswith("#"))
+        return name.endswith(_VIM_SWAP_SUFFIXES) or (
+            name.startswith(".~lock.") and name.endswith("#")
+        )
     return name.startswith("~$") or (is_in_git and name.endswith(".lock"))
 
 

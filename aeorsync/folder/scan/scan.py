@@ -256,7 +256,9 @@ class Scan:
             return None
         return _DirectoryFrame(folder, frame.rules.for_subdirectory(name, folder))
 
-    def _compare_named_entries(self, frame: _DirectoryFrame, named: set[str]) -> Iterator[LocalChange]:
+    def _compare_named_entries(
+        self, frame: _DirectoryFrame, named: set[str]
+    ) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
         if self._report_if_locked(frame):
             return
@@ -265,7 +267,9 @@ class Scan:
         for at in range(0, len(names), listing.STAT_BATCH_SIZE):
             some = set(names[at : at + listing.STAT_BATCH_SIZE])
             try:
-                if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._exclude_own_files(frame):
+                if not internal_files.TRIGGER_NAMES.isdisjoint(some) and self._exclude_own_files(
+                    frame
+                ):
                     return
                 found = listing.read_named(frame.folder.handle, some)
             except OSError as error:
@@ -292,9 +296,9 @@ class Scan:
         except OSError as error:
             self.report_os_error(folder.path, error)
             return
-        if not internal_files.TRIGGER_NAMES.isdisjoint(found.non_folders) and self._exclude_own_files(
-            frame, found
-        ):
+        if not internal_files.TRIGGER_NAMES.isdisjoint(
+            found.non_folders
+        ) and self._exclude_own_files(frame, found):
             return
         below = found.folders
         self.temp_files += [local.join(folder.path, name) for name in found.temp_files]
@@ -317,7 +321,9 @@ class Scan:
         self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, message)
         return True
 
-    def _exclude_own_files(self, frame: _DirectoryFrame, found: listing.Listing | None = None) -> bool:
+    def _exclude_own_files(
+        self, frame: _DirectoryFrame, found: listing.Listing | None = None
+    ) -> bool:
         """Exclude aeorsync's own files in a directory. Return whether all of it is excluded."""
         folder = frame.folder
         found = found or listing.read(folder.handle)
@@ -379,7 +385,9 @@ class DirectoryComparison:
         """Yield the changes in the directory, sorted by name, slice by slice."""
         for name in found.non_utf8_names:
             if not self._rules.ignores(name, is_folder=False):
-                self._report_skipped(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
+                self._report_skipped(
+                    name, ProblemReason.NAME, "is left out: the name is not UTF-8"
+                )
         start, first, left = 0, "", len(found.non_folders)
         for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
@@ -507,7 +515,11 @@ class DirectoryComparison:
             found = replace(found, copy=None)
         if has_new_mode:
             return replace(found, has_new_mode=True)
-        if synced is not None and value == synced.content and has_synced_metadata(synced, fingerprint):
+        if (
+            synced is not None
+            and value == synced.content
+            and has_synced_metadata(synced, fingerprint)
+        ):
             self._scan.refreshed.append((path, fingerprint, found.is_racy))
             self.is_clean &= not found.is_racy
             return None

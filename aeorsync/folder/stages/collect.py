@@ -167,7 +167,9 @@ class ChangeCollector:
             self._discard_unreliable_state()
             self._pair.ledger_checked = True
         self._conflicted = self._ledger.conflicted_paths()
-        self._rules = replace(self._rules, copies=ignore_files_first.ignore_file_conflict_copies(self._ledger))
+        self._rules = replace(
+            self._rules, copies=ignore_files_first.ignore_file_conflict_copies(self._ledger)
+        )
         salt = self._rules.salt.hex()
         journal = self._ledger.journal
         if journal.patterns_digest != salt:
@@ -182,7 +184,9 @@ class ChangeCollector:
         age = state_reset.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
         needed = state_reset.find_reset_reasons(ledger, self._options, age)
         if needed.is_needed:
-            self._rules = replace(self._rules, copies=ignore_files_first.ignore_file_conflict_copies(ledger))
+            self._rules = replace(
+                self._rules, copies=ignore_files_first.ignore_file_conflict_copies(ledger)
+            )
             scan = self._new_scan()
             local_changes = list(scan.all())
             problems: list[Problem] = []

@@ -105,7 +105,9 @@ class _PlanBuilder:
         plan = self._finalize_plan(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             not_uploaded = planner.skipped & withheld_paths.keys()
-            withheld.report_withheld(self._context, (withheld_paths[path] for path in not_uploaded))
+            withheld.report_withheld(
+                self._context, (withheld_paths[path] for path in not_uploaded)
+            )
         return PlanResult(plan, skipped, own_data)
 
     def _add_remote_changes(
@@ -132,7 +134,9 @@ class _PlanBuilder:
             planner.add_changed_copy(local_changes.pop(path), copy)
         self._add_deleted_copies(planner, pending, copies)
         # Local edits that the server has never seen count as if it had deleted the paths.
-        lost = (report.unreported_edits & status.never_seen).difference(path for path, _ in pending)
+        lost = (report.unreported_edits & status.never_seen).difference(
+            path for path, _ in pending
+        )
         skipped: set[str] = set()
         for path, row in (*pending, *((path, b"") for path in sorted(lost))):
             if path in postponed or path in copies:
@@ -188,7 +192,11 @@ class _PlanBuilder:
         for at, copy in copies.items():
             remote_state = remote.decode(rows.get(copy.path, b""))
             is_visible = remote_state is not None and copy.version == remote_state.version
-            if is_visible and not copy.is_provisional and self._context.root.fingerprint(at) is None:
+            if (
+                is_visible
+                and not copy.is_provisional
+                and self._context.root.fingerprint(at) is None
+            ):
                 planner.add_changed_copy(LocalChange(at, None, copy=copy), copy)
 
     def _postpone_recovered_paths(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
@@ -203,7 +211,9 @@ class _PlanBuilder:
         plan = planner.finish()
         if self._options.restore is not None:
             restoring.restrict_plan(self._context, self._options.restore, plan)
-        if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(plan, self._ledger):
+        if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(
+            plan, self._ledger
+        ):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
         if plan.uploads:

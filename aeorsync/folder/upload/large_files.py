@@ -14,7 +14,8 @@ If a file has been changing constantly for some seconds (`PassContext.keeps_chan
 uploads as many bytes as it had at the scan, provided that the file still begins with them. The
 file really had that content at one moment. The next pass uploads the rest.
 
-Each push starts the transfers of its large files and collects the finished ones (`LargeUploadTracker`).
+Each push starts the transfers of its large files and collects the finished ones
+(`LargeUploadTracker`).
 """
 
 import asyncio
@@ -68,7 +69,9 @@ _CHUNKS_PER_READ: Final = 32
 """Chunks that are read at a time."""
 
 
-async def upload_missing_chunks(context: PassContext, step: Upload, *, durable: bool = False) -> None:
+async def upload_missing_chunks(
+    context: PassContext, step: Upload, *, durable: bool = False
+) -> None:
     """Upload the missing chunks of a file that was already hashed.
 
     With ``durable`` the chunks are durable on return, for callers that do not resend chunks that a
@@ -226,7 +229,9 @@ class NewFileUpload(LargeUpload):
     async def finish(self) -> None:
         """Raise `StaleError` unless the file still holds what was read, or begins with it."""
         if self._chunker is not None:
-            content = Content(self._chunker.hash, self._chunker.size, b"".join(self._chunk_references))
+            content = Content(
+                self._chunker.hash, self._chunker.size, b"".join(self._chunk_references)
+            )
             with translate_disk_errors(self.path):
                 fingerprint, may_grow = self.step.fingerprint, self._may_grow
                 await bridge.run(

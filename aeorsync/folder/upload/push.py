@@ -89,11 +89,15 @@ MAX_UNCHECKED_BYTES: Final = 64 * KIB
 MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL_FILE_SIZE: Final = 32 * KIB
-_DELETE_DENIED_MESSAGE: Final = "this key may not delete it on the server, so it will be downloaded again"
+_DELETE_DENIED_MESSAGE: Final = (
+    "this key may not delete it on the server, so it will be downloaded again"
+)
 _NOT_EMPTY_REMOTELY_MESSAGE: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
-_DATE_CLAMPED_MESSAGE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
+_DATE_CLAMPED_MESSAGE: Final = (
+    "servers store dates from 1823 to 2116, so it got the nearest such date there"
+)
 
 
 _PreparedBatch = tuple[CommitBatch, list[Chunk]]
@@ -157,7 +161,9 @@ class _Push:
             # This applies to every path, but downloads still work.
             self._report_read_only(error)
         except AeorError:
-            self._large.requeue_uncommitted(self._large.completed.keys() - self._context.stats.synced_paths)
+            self._large.requeue_uncommitted(
+                self._large.completed.keys() - self._context.stats.synced_paths
+            )
             raise
         finally:
             await end(ahead)
@@ -226,7 +232,9 @@ class _Push:
         ]
         results = ReadResults()
         # Threads that read small files only contend with each other, so let one read at a time.
-        read_lock = self._read_lock if batch.size < len(unread) * _SMALL_FILE_SIZE else nullcontext()
+        read_lock = (
+            self._read_lock if batch.size < len(unread) * _SMALL_FILE_SIZE else nullcontext()
+        )
         if unread:
             async with read_lock:
                 results, keys = await bridge.run(self._read_and_detect_keys, unread)

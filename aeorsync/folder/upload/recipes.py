@@ -89,7 +89,9 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     return found
 
 
-def _encode_recipes(chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]) -> list[Delta]:
+def _encode_recipes(
+    chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]
+) -> list[Delta]:
     """Return recipes for those chunks that then take at most half the bytes. Blocking."""
     recipes: list[Delta] = []
     for chunk in chunks:

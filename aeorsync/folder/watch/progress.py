@@ -104,7 +104,9 @@ class ProgressMeter:
             return
         has_changed = _summary_without_bytes(now) != _summary_without_bytes(self._reported)
         # How many bytes are left changes all the time.
-        if has_changed or (now != self._reported and loop.time() - self._reported_at >= _BYTES_REPORT_INTERVAL_S):
+        if has_changed or (
+            now != self._reported and loop.time() - self._reported_at >= _BYTES_REPORT_INTERVAL_S
+        ):
             self._reported, self._reported_at = now, loop.time()
             self._report(now)
 

@@ -94,7 +94,9 @@ class Retry:
         failure: The event that reported the current cause; None while the folder syncs.
     """
 
-    def __init__(self, report: Report, explain: Callable[[Exception], str] = describe_error) -> None:
+    def __init__(
+        self, report: Report, explain: Callable[[Exception], str] = describe_error
+    ) -> None:
         """``explain`` returns the message that is reported for an error."""
         self.failure: Failure | None = None
         self._report = report

@@ -37,7 +37,7 @@ from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
-from aeorsync.folder.watch.watch import IgnorePredicate, Watch, WatchTiming
+from aeorsync.folder.watch.watch import FolderWatcher, IgnorePredicate, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
@@ -163,7 +163,10 @@ class PassTriggers:
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_large:
-            self._read_own_changes_at, self._read_own_changes_deadline = now + _OWN_CHANGES_DELAY_S, now + MAX_OWN_CHANGES_DELAY_S
+            self._read_own_changes_at, self._read_own_changes_deadline = (
+                now + _OWN_CHANGES_DELAY_S,
+                now + MAX_OWN_CHANGES_DELAY_S,
+            )
 
     def schedule_retries(
         self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
@@ -183,11 +186,13 @@ class PassTriggers:
             self._problem_retry_s = min(max(self._problem_retry_s * 2, _PROBLEM_RETRY_S), maximum)
             self._problem_retry_at = now + self._problem_retry_s
 
-    def pop_next_scope(self, now: float, *, has_finished_transfer: bool = False) -> ScanScope | None:
+    def pop_next_scope(
+        self, now: float, *, has_finished_transfer: bool = False
+    ) -> ScanScope | None:
         """Remove and return the scope of the next pass, or None if no pass is due.
 
-        Recent changes come first, then the paths that earlier passes deferred. ``has_finished_transfer``
-        means that a large transfer has finished.
+        Recent changes come first, then the paths that earlier passes deferred.
+        ``has_finished_transfer`` means that a large transfer has finished.
         """
         due = [path for path, at in self._recheck_times.items() if at <= now]
         for path in due:
@@ -216,14 +221,18 @@ class PassTriggers:
             self._deferred.clear()
             self._consume_remote_changes()
             return ScanScope("retry" if is_retry else "interval", None)
-        paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), MAX_PATHS_PER_PASS)))
+        paths = frozenset(
+            self._paths.popitem()[0] for _ in range(min(len(self._paths), MAX_PATHS_PER_PASS))
+        )
         if is_retry or has_remote_changes or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
             return ScanScope(
                 reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry
             )
         if paths:
-            self._read_own_changes_at = min(now + _OWN_CHANGES_DELAY_S, self._read_own_changes_deadline)
+            self._read_own_changes_at = min(
+                now + _OWN_CHANGES_DELAY_S, self._read_own_changes_deadline
+            )
         else:
             count = min(len(self._deferred), MAX_PATHS_PER_PASS)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
@@ -277,22 +286,26 @@ def _paths_of(event: Any, scope: RemoteScope) -> list[str] | None:  # noqa: ANN4
     return [path for path in paths if path is not None]
 
 
-def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Report) -> Watch:
+def create_watcher(
+    root: SafeRoot, ledger: Ledger, options: Options, report: Report
+) -> FolderWatcher:
     """Return a watcher for a folder. It starts when entered, and reports its problems."""
     given = Ignore.parse(options.include, options.exclude)
 
     def rules() -> IgnorePredicate:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
-        excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE_EXCLUSION]
+        excluded = [
+            at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE_EXCLUSION
+        ]
         return PathFilter(root, given.with_exclusions(excluded)).ignores
 
-    return Watch(
+    return FolderWatcher(
         root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
     )
 
 
 async def listen_to_folder(
-    watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers
+    watch: FolderWatcher, root: SafeRoot, ledger: Ledger, triggers: PassTriggers
 ) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:

@@ -87,9 +87,9 @@ class WatchTiming:
 
     Attributes:
         quiet: A burst is over when nothing has happened for so long.
-        small_burst_quiet: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is
-            longer than a feed gathers events before it delivers them, so a burst that goes on is
-            noticed.
+        small_burst_quiet: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is
+            less. It is longer than a feed gathers events before it delivers them, so a burst that
+            goes on is noticed.
         rescan: Time between two scans of the whole folder.
         poll: The same where not everything can be watched, or others change the folder unseen.
     """
@@ -244,7 +244,9 @@ class InotifyFeed:
                 continue
             try:
                 with self._root.open_descriptor(path) as handle:
-                    left += [local.join(path, name) for name in self._watch_directory(handle, path)]
+                    left += [
+                        local.join(path, name) for name in self._watch_directory(handle, path)
+                    ]
             except OSError as error:
                 # Otherwise the folder is gone or unreadable, and an event tells when that changes.
                 self._is_limited |= error.errno in {errno.EMFILE, errno.ENFILE}
@@ -288,7 +290,7 @@ class InotifyFeed:
             self._watched_children.pop(local.parent(path), None)
 
 
-class Watch:
+class FolderWatcher:
     """Watches one folder during a block of ``async with``; belongs to one event loop."""
 
     def __init__(
@@ -343,7 +345,10 @@ class Watch:
             await self.__aexit__()
             raise
         if self._root.is_network_share:
-            soon = max(self._timing.poll, _RESCAN_TO_LISTING_RATIO * (self._loop.time() - self._last_full_scan))
+            soon = max(
+                self._timing.poll,
+                _RESCAN_TO_LISTING_RATIO * (self._loop.time() - self._last_full_scan),
+            )
             self._rescan = min(self._rescan, soon)
         return self
 

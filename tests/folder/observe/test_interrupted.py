@@ -283,7 +283,7 @@ def test_commits_without_response_are_queried_in_order(
     a.sync()
     a.delete("thing")
     a.write("thing", "a file now")
-    monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES", 1)
+    monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", 1)
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
     sent, asked = (counted(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))

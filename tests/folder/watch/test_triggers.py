@@ -5,7 +5,12 @@ import pytest
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_OWN_CHANGES_DELAY_S, MAX_PATHS_PER_PASS, PassTriggers
+from aeorsync.folder.watch.triggers import (
+    MAX_CHANGING_RETRY_S,
+    MAX_OWN_CHANGES_DELAY_S,
+    MAX_PATHS_PER_PASS,
+    PassTriggers,
+)
 
 SOME = frozenset({"x"})
 
@@ -97,7 +102,9 @@ def test_deferred_paths_are_resumed_after_urgent_ones() -> None:
     assert reasons.pop_next_scope(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
     assert reasons.pop_next_scope(0) == ScanScope("local", SOME, remote=False)
     assert reasons.pop_next_scope(0) is None
-    assert reasons.pop_next_scope(0, has_finished_transfer=True) == ScanScope("local", frozenset(), remote=False)
+    assert reasons.pop_next_scope(0, has_finished_transfer=True) == ScanScope(
+        "local", frozenset(), remote=False
+    )
 
 
 def test_changed_paths_are_still_scanned_by_name_after_a_full_pass() -> None:
@@ -123,7 +130,9 @@ def test_a_file_that_stays_open_is_retried_at_the_maximum_interval() -> None:
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_large=False)
     assert reasons.next_due_time() == 100 + MAX_CHANGING_RETRY_S
     assert reasons.pop_next_scope(100) is None
-    assert reasons.pop_next_scope(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
+    assert reasons.pop_next_scope(100 + MAX_CHANGING_RETRY_S) == ScanScope(
+        "local", SOME, remote=False
+    )
 
 
 def test_disk_errors_are_retried_with_exponential_backoff() -> None:

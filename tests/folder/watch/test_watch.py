@@ -14,7 +14,7 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, Watch, WatchTiming
+from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, FolderWatcher, WatchTiming
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
@@ -25,17 +25,17 @@ OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 @asynccontextmanager
 async def watching(
     root: SafeRoot, pace: WatchTiming = SLOW, says: str = ""
-) -> AsyncIterator[Watch]:
+) -> AsyncIterator[FolderWatcher]:
     """Watch all paths except ``skipped``. Expect one problem that contains ``says``, if given."""
     troubles: list[Problem] = []
-    async with Watch(
+    async with FolderWatcher(
         root, lambda: lambda path, **_: path == "skipped", troubles.append, pace
     ) as watch:
         yield watch
     assert [says in one.message for one in troubles] == [True] * bool(says)
 
 
-async def told(watch: Watch, *paths: str) -> set[str]:
+async def told(watch: FolderWatcher, *paths: str) -> set[str]:
     """Read changes until all the given paths have been reported."""
     found: set[str] = set()
     async with asyncio.timeout(10):
@@ -44,7 +44,7 @@ async def told(watch: Watch, *paths: str) -> set[str]:
     return found
 
 
-async def quiet(watch: Watch) -> bool:
+async def quiet(watch: FolderWatcher) -> bool:
     try:
         async with asyncio.timeout(0.3):
             await watch.changed()
@@ -213,7 +213,9 @@ async def test_too_many_changes_request_a_full_scan(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_module, "MAX_PATHS", 50)
-    async with watching(root, WatchTiming(quiet=1.0, small_burst_quiet=1.0, rescan=100.0, poll=100.0)) as watch:
+    async with watching(
+        root, WatchTiming(quiet=1.0, small_burst_quiet=1.0, rescan=100.0, poll=100.0)
+    ) as watch:
         for number in range(60):
             (root.path / str(number)).touch()
         async with asyncio.timeout(60):
@@ -242,7 +244,7 @@ async def test_cancelling_during_the_directory_walk_leaves_no_thread(
     write(root, "slow/file")
     rules = Mock(return_value=lambda *_, **__: time.sleep(0.3))
     with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.05), Watch(root, rules, print, SLOW):
+        async with asyncio.timeout(0.05), FolderWatcher(root, rules, print, SLOW):
             pass
     assert "aeorsync-watch" not in {thread.name for thread in threading.enumerate()}
 
