@@ -51,7 +51,7 @@ from aeorsync.folder.model.events import (
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
@@ -169,7 +169,7 @@ class FolderSync:
         """Sync continuously until cancelled, retrying while the server is unreachable.
 
         Deletions beyond `Options.max_delete` are held until the user releases them
-        (`plan.deletion_limit`).
+        (`plan.deletion_guard`).
 
         An error is raised only if recovery needs a new client or reopening the folder. A caller
         that recovers this way passes its own ``retry`` and uses it for its own delays too.

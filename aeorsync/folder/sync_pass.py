@@ -6,7 +6,7 @@ run in this order, and each takes the result of those before it:
     collect    scans the folder and reads the remote changes (`stages.collect`)
     verify     corrects changes that are stale, lost or hidden from this user (`stages.verify`)
     plan       chooses the uploads, downloads and deletions (`stages.planning`)
-    guard      holds mass deletions until the user decides (`plan.deletion_limit`)
+    guard      holds mass deletions until the user decides (`plan.deletion_guard`)
     execute    downloads, uploads, sends edited conflict copies, then writes new copies
     clean up   removes obsolete temporary files
 
@@ -42,7 +42,7 @@ from aeorsync.folder.plan import (
     deleted_directories,
     stale_copies,
 )
-from aeorsync.folder.plan.deletion_limit import DeletionGuard
+from aeorsync.folder.plan.deletion_guard import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages.collect import ChangeCollector, Changes

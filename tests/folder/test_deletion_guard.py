@@ -17,7 +17,7 @@ from aeorsync.folder.model.events import PassEnded, Problem, Side
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
 from tests.folder.stories import ANY, Make, Person, are_equal, has, interrupt, share, sync, watched
 from tests.support.loops import until

@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.runtime.clock import WallClock
 from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, contend, share, sync, told
 from tests.support.cycles import noise

@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from tests.api.conftest import NoMember
 from tests.folder.stories import ANY, PULL, Hosted, Make, Person, are_equal, share, sync
 from tests.support.hosts import Host, KilledError, pull

@@ -59,7 +59,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Stored
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
 from aeorsync.runtime.resources import keep_spare, reduce_gc_frequency, share_arenas

@@ -312,7 +312,7 @@ class Journal:
     """Whether the server may be a different one than before. This stays set while changes from
     such a server are pending (`observe.changes`), or until the user releases them."""
     remote_root_gone = NamedRecord("remote-gone", FLAG_CODEC)
-    """Whether the synced path itself is gone from the server (`plan.deletion_limit`)."""
+    """Whether the synced path itself is gone from the server (`plan.deletion_guard`)."""
 
     # The folder
 

@@ -44,7 +44,7 @@ from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedS
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.plan import withheld
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.scan import program_files
 from aeorsync.runtime import bridge
 from aeorsync.wire.deleted import DeletedPath, TrashRequest

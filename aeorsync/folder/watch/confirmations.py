@@ -2,7 +2,7 @@
 
 A later confirmation changes no file, so the server sends no event for it. While the client holds
 deletions that came from the server, it polls for their confirmation; otherwise it sends nothing.
-The poll only starts a pass, in which the guard decides (`plan.deletion_limit`).
+The poll only starts a pass, in which the guard decides (`plan.deletion_guard`).
 """
 
 import asyncio

@@ -38,7 +38,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Folder
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch import retry
 from tests.cli.conftest import Call
