@@ -17,7 +17,7 @@ from aeorsync.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
 from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
-from aeorsync.folder.plan.plan import UNCHANGED, Planner
+from aeorsync.folder.plan.planner import UNCHANGED, Planner
 
 Tree = dict[str, State]
 

@@ -1,6 +1,6 @@
 """The third stage of a sync pass: turns the verified changes into a plan.
 
-`plan.plan.Planner` decides each path. This module selects the paths, leaves out those that are
+`plan.planner.Planner` decides each path. This module selects the paths, leaves out those that are
 ignored or must wait, and removes the steps that are not allowed. Blocking.
 """
 
@@ -32,7 +32,7 @@ from aeorsync.folder.plan import (
     restoring,
     withheld,
 )
-from aeorsync.folder.plan.plan import UNCHANGED, Planner
+from aeorsync.folder.plan.planner import UNCHANGED, Planner
 from aeorsync.folder.scan.ignore import PathFilter
 from aeorsync.folder.stages.collect import Changes
 from aeorsync.folder.stages.verify import VerifiedChanges

@@ -7,7 +7,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.plan.plan import UNCHANGED, Planner
+from aeorsync.folder.plan.planner import UNCHANGED, Planner
 
 LOOK = Fingerprint(Kind.FILE, 3, 1, 1, 1)
 AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
