@@ -10,7 +10,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.plan.settling import GrowingDirectories
+from aeorsync.folder.plan.growing_directories import GrowingDirectories
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.runtime.clock import WallClock
 

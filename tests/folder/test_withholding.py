@@ -11,7 +11,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason, Uploaded, Waiting
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan import settling, withheld
+from aeorsync.folder.plan import growing_directories, withheld
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.planning import _PlanBuilder
@@ -209,7 +209,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
         (a.path / "shop").mkdir()
     a.make("other")
     await a.synced()
-    monkeypatch.setattr(settling, "QUIET_PERIOD_S", 600.0)
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
         a.make("shop/.env", "shop/build/x", "later")
         await arrives(b, "later", "later")
@@ -218,7 +218,7 @@ async def test_a_copied_project_is_not_uploaded_before_its_ignore_file_has_arriv
         await arrives(b, "last", "last")
         assert [event for event in a.events if isinstance(event, Waiting)][-1].paths
         a.write(RULES, ".env\nbuild/\n")
-        monkeypatch.setattr(settling, "QUIET_PERIOD_S", 0.1)
+        monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)
         a.make("shop/main.js")
         await arrives(b, "shop/main.js", "shop/main.js")
         await arrives(b, RULES, ".env\nbuild/\n")
@@ -230,7 +230,7 @@ async def test_a_renamed_directory_does_not_wait(
 ) -> None:
     a.make("old/x")
     await a.synced()
-    monkeypatch.setattr(settling, "QUIET_PERIOD_S", 600.0)
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
         a.move("old", "new")
         await arrives(b, "new/x", "old/x")
@@ -242,7 +242,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     (a.path / "inbox").mkdir()
     await a.synced()
     a.ask("POST", "/auth/keys", json={"public_link": {"path": f"{a.remote}/inbox"}})
-    monkeypatch.setattr(settling, "QUIET_PERIOD_S", 600.0)
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watched(a, b):
         a.move("inbox", "received")
         a.make("later")
@@ -253,7 +253,7 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
 async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(settling, "MAX_WAIT_S", 0.2)
+    monkeypatch.setattr(growing_directories, "MAX_WAIT_S", 0.2)
     async with watched(a, b), asyncio.timeout(30):
         while not any(isinstance(event, Uploaded) for event in a.events):
             a.make(f"frames/{len(a.names)}")
@@ -277,7 +277,7 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
         return plan(self)
 
     monkeypatch.setattr(_PlanBuilder, "build", copy_on)
-    monkeypatch.setattr(settling, "QUIET_PERIOD_S", 0.1)
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)
     assert a.sync().uploaded == 2
     assert leaked(a) == []
 
