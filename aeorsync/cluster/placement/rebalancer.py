@@ -101,46 +101,55 @@ class Rebalancer:
         self._replace_after_s = replace_after_s
         self._past = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
-        self._has_failed_set_changed = False
+        self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
         self._last: tuple[int, list[Content]] = (0, [])
-        self.moves = NO_MOVES
+        self._moves = NO_MOVES
         # Called when the placement changes, and when all assigned content has arrived.
         self.on_change: Callable[[str, Moves], object] = lambda *_: None
+
+    @property
+    def moves(self) -> Moves:
+        """The progress of this node. Safe from any thread.
+
+        More content may belong on this node after the set of failed nodes has changed. The node is
+        therefore not complete until `rebalance` has checked the new set.
+        """
+        if self._checked_failed != self._placement.failed:
+            return msgspec.structs.replace(self._moves, is_complete=False)
+        return self._moves
 
     async def run(self) -> None:
         """Fetch assigned content whenever some may be missing; runs until cancelled."""
         now, again_at = asyncio.get_running_loop().time, 0.0
         while True:
             await asyncio.sleep(POLL_S)
-            if self._note_failed() or now() >= again_at:
+            if self._update_failed_nodes() or now() >= again_at:
                 again_at = 0.0 if await self.rebalance() else now() + RETRY_S
 
     async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
-        self._note_failed()
+        self._update_failed_nodes()
         if self._is_unchanged() and await bridge.run(self._lacks_still):
             return False  # another comparison would have the same result
+        failed = self._placement.failed
         (digest, before), owes = await bridge.run(self._read_placement_state)
         is_whole = digest == before
-        if self._has_failed_set_changed:
-            self._has_failed_set_changed = False
-            self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole and not owes)
         if self._reported_digest not in {None, digest}:
-            self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole)
-            self.on_change(digest, self.moves)
-        self._reported_digest = digest
+            self._moves = msgspec.structs.replace(self._moves, is_complete=is_whole)
+            self.on_change(digest, self._moves)
+        self._reported_digest, self._checked_failed = digest, failed
         if not is_whole or owes:
             if not await self._fetch_assigned_content():
                 return False
             await bridge.run(self._placement.record_complete, digest, before)
             if not is_whole:
-                self.on_change(digest, self.moves)
+                self.on_change(digest, self._moves)
         await self._past.fetch_missing(digest)
         return True
 
     def _is_unchanged(self) -> bool:
         """Whether no peer has been reachable and nothing has changed since the last scan."""
-        is_alone = self.moves.problem == _NO_SOURCE and not self._has_peers
+        is_alone = self._moves.problem == _NO_SOURCE and not self._has_peers
         return is_alone and self._last[0] == self._repository.head.seq
 
     def _lacks_still(self) -> bool:
@@ -151,7 +160,7 @@ class Rebalancer:
         """Return the placement digests, and whether content is known to be owed. Blocking."""
         return self._placement.begin(), self._placement.has_missing_content
 
-    def _note_failed(self) -> bool:
+    def _update_failed_nodes(self) -> bool:
         """Update the set of nodes that are offline for too long; return whether it changed."""
         failed = frozenset(
             link.record.peer_id
@@ -162,9 +171,6 @@ class Rebalancer:
         if failed == self._placement.failed:
             return False
         _log.info("others take over the copies of nodes that are away", nodes=sorted(failed))
-        # More content may belong here now. Until that is checked, the node is not complete.
-        self._has_failed_set_changed = True
-        self.moves = msgspec.structs.replace(self.moves, is_complete=False)
         self._placement.failed = failed
         return True
 
@@ -180,8 +186,8 @@ class Rebalancer:
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.spare)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
-        self.moves = msgspec.structs.replace(
-            self.moves,
+        self._moves = msgspec.structs.replace(
+            self._moves,
             is_complete=not found.lacking,
             lacking=len(found.lacking),
             lacking_bytes=size,
@@ -198,7 +204,7 @@ class Rebalancer:
             return True
         _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)
         if not self._has_peers:
-            self.moves = msgspec.structs.replace(self.moves, problem=_NO_SOURCE)
+            self._moves = msgspec.structs.replace(self._moves, problem=_NO_SOURCE)
             return False
         is_whole = True
         for group in group_by_size(found.lacking, _GROUP_BYTES):
@@ -228,8 +234,8 @@ class Rebalancer:
         left, problem = await self._source.fetch_files(contents, is_own=True)
         brought = len(contents) - len(left)
         size = sum(one.size for one in contents) - sum(one.size for one in left)
-        moves = self.moves
-        self.moves = msgspec.structs.replace(
+        moves = self._moves
+        self._moves = msgspec.structs.replace(
             moves,
             lacking=moves.lacking - brought,
             lacking_bytes=moves.lacking_bytes - size,

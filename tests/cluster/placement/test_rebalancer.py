@@ -284,12 +284,13 @@ async def test_evicted_old_versions_are_not_fetched_again(it: Story) -> None:
 
 
 async def test_node_is_not_complete_until_it_has_checked_a_change_of_failed_nodes(
-    it: Story,
+    it: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keeper = it.writer.keeper
     assert await keeper.rebalance()
-    it.writer.placement.failed = frozenset({12345})  # no peer has failed, so this is a change
-    assert keeper._note_failed()
+    # Keep `rebalance` from resetting the failed nodes.
+    monkeypatch.setattr(keeper, "_update_failed_nodes", lambda: False)
+    it.writer.placement.failed = frozenset({12345})
     assert not keeper.moves.is_complete
     assert await keeper.rebalance()
     assert keeper.moves.is_complete
