@@ -206,9 +206,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self.cycle.keep_alive = False
             self._watcher = self._watcher or ResetWatcher(self.transport, running)
             return True
-        self.loop.call_soon(
-            self._set_send_deadline
-        )  # asyncio closes; the client has to read in time
+        self.loop.call_soon(self._set_send_deadline)  # asyncio closes once the client has read
         return False
 
     def timeout_keep_alive_handler(self) -> None:
@@ -610,13 +608,11 @@ class BodyProtocol(asyncio.BufferedProtocol):
             elif not self._has_large_buffer:
                 self._grow_buffer()
         elif self._timer is None:
-            self._timer = self._connection.loop.call_later(
-                BODY_FLUSH_SECONDS, self._flush_and_shrink
-            )
+            self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._shrink_buffer)
 
     def set_memory_budget(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""
-        self._flush_and_shrink()
+        self._shrink_buffer()
         self._budget = budget
 
     def _grow_buffer(self) -> None:
@@ -626,7 +622,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._has_large_buffer = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
-    def _flush_and_shrink(self) -> None:
+    def _shrink_buffer(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
         self._flush()
         if self._has_large_buffer and self._budget is not None:
@@ -643,7 +639,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def _finish_body(self) -> None:
         """Finish the body. A new parser reads the next request, as the old one missed it."""
-        self._flush_and_shrink()
+        self._shrink_buffer()
         self._connection.on_message_complete()
         self._connection.parser = httptools.HttpRequestParser(self._connection)
         if not self._connection.transport.is_closing():
@@ -659,7 +655,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Deliver the buffered bytes. asyncio calls this when the connection has ended."""
-        self._flush_and_shrink()
+        self._shrink_buffer()
         self._connection.connection_lost(exc)
 
     def eof_received(self) -> None:
