@@ -46,7 +46,7 @@ _WHAT: Final = {
 }
 _Failed = list[dict[str, str]]
 THIS: Final = "this"
-"""The version that the named file of this machine shows."""
+"""The keyword for the version that is in the named local file."""
 
 
 def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
@@ -325,10 +325,10 @@ async def _select_conflicts(
 
 
 def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> ConflictVersion:
-    """Return the version that a word, a number or an id means.
+    """Return the version that a keyword, a number or an id selects.
 
     Raises:
-        CommandError: It means none of the versions.
+        CommandError: No version matches.
     """
     versions = conflict.versions
     if word == THIS:
@@ -351,7 +351,7 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
 
 
 def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
-    """Return the version that a file of this machine shows."""
+    """Return the version that is in a local file."""
     if file is None:
         raise CommandError(f"choose a version of {conflict.path} with --pick", Exit.USAGE)
     version = version_in_local_file(file, conflict.versions)
@@ -366,7 +366,7 @@ def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
 async def _content(
     client: BaseClient, conflict: Conflict, word: str, where: ServerPath
 ) -> tuple[str, bytes]:
-    """Return a name for a version, and its bytes."""
+    """Return a label for a version, and its content."""
     if word == "base":
         return await _read_base_content(client, conflict)
     version = _chosen_version(conflict, word, where)

@@ -127,9 +127,9 @@ def set_up_folder(
 def start_syncing(
     folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False
 ) -> ServiceManager:
-    """Sync a listed folder and hand it over to the service; return what runs that.
+    """Sync a configured folder, then start the service. Return the service manager.
 
-    ``is_moved`` says that a process which syncs the folder already calls an old address.
+    ``is_moved`` means that a process may already be syncing the folder through an old address.
     """
     if has_service:
         _save_environment(folder)
@@ -173,7 +173,7 @@ def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
 
 
 def without_service(local: Path) -> str:
-    """Return what happens to a listed folder for which no service was set up."""
+    """Describe what happens to a configured folder that has no service."""
     if any(one.local == local and is_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
@@ -243,9 +243,10 @@ def _preserve_signal_handlers() -> Iterator[None]:
 def _require_same_place(
     known: SyncFolder, new: RemoteLocation, cluster: str | None, file: Path
 ) -> None:
-    """Refuse another remote for a listed folder, unless only the address of its cluster is new.
+    """Reject another remote for a configured folder, unless only the address is new.
 
-    Else its files would go to other people, and their old server would silently get no more.
+    Otherwise its files would go to other people, and the old server would silently stop receiving
+    them.
     """
     old = known.remote
     notes = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(known.local, old.path)
@@ -260,7 +261,7 @@ def _require_same_place(
 
 
 def _profile_for(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
-    """Return the name under which to store a login: no other one that works is replaced."""
+    """Return the profile name for a new login, without replacing a working login."""
     known = {one.name: one for one in Profiles.for_current_user().all()}
     for name, one in known.items():
         if (one.url, one.key) == (node.url, node.key):
@@ -284,6 +285,6 @@ def _is_login_invalid(login: Profile, node: TargetNode) -> bool:
     except CommandError as error:
         is_replaced = login.url == node.url and isinstance(error.__cause__, UntrustedError)
         return is_replaced or error.exit_code == Exit.NODE_REFUSED
-    except StartupError:  # whom it trusts cannot be read
+    except StartupError:  # the login's CA file cannot be read
         return False
     return False

@@ -193,7 +193,7 @@ def _require_plain(node: TargetNode, path: TreePath) -> None:
 
 
 def _ask_if_local(text: str) -> bool:
-    """Find out which of two folders of one name is meant."""
+    """Ask whether the local folder or the remote folder of the same name is meant."""
     if not sys.stdin.isatty():
         raise CommandError(
             f"{text} exists both locally and on the node: write ./{text} for the local "
@@ -218,7 +218,7 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 def _set_up_sync(
     local: Path, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[TargetNode, TreePath]:
-    """Keep a folder of this machine in sync with one of its name on the node."""
+    """Set up the sync of a local folder with the folder of the same name on the node."""
     from aeorsync.cli.devices.folder_setup import configured_folders, set_up_folder  # noqa: PLC0415
 
     try:

@@ -96,7 +96,7 @@ def _service(url: str) -> Service:
 
 @contextmanager
 def _in_foreground(service: Service) -> Iterator["subprocess.Popen[bytes]"]:
-    """Run a node as long as this command runs; what ends one ends the other."""
+    """Run a node for as long as this command runs. Stopping either one stops both."""
     # The node's output is discarded, so it writes the root key to a file.
     process = subprocess.Popen(  # noqa: S603  # this very program
         command_of(service), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL

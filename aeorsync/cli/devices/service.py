@@ -232,7 +232,7 @@ def _unit_command_line(command: list[str]) -> str:
 
 
 def _in_unit(word: str) -> str:
-    """Return a word of a command as systemd reads it."""
+    """Quote a word of a command for a systemd unit."""
     plain = word.replace("%", "%%").replace("$", "$$")
     if re.fullmatch(r"[\w@%+=:,./$-]+", plain):
         return plain
@@ -270,7 +270,7 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
 
 
 def _change_agent(file: Path, command: list[str]) -> bool:
-    """Do for a LaunchAgent what `_write_unit` does for a unit."""
+    """Set a LaunchAgent's command. Returns False if the user has customized the command."""
     try:
         agent = plistlib.loads(file.read_bytes())
         is_ours = _normalize_command(
@@ -302,7 +302,7 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
             return False
     if not start:
         return True
-    # Folders that another process keeps stay with that one.
+    # A folder that another process is syncing stays with that process.
     subprocess.Popen(  # noqa: S603  # this very program
         command,
         stdin=subprocess.DEVNULL,
@@ -333,12 +333,12 @@ def _command_succeeds(*words: str) -> bool:
 
 
 def _run(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | None":
-    """Run a program of the system; None if it is not there, or does not end."""
+    """Run a system program. Returns None if it is missing or times out."""
     program = shutil.which(words[0])
     if program is None:
         return None
     try:
-        return subprocess.run(  # noqa: S603  # found by PATH, as anybody would
+        return subprocess.run(  # noqa: S603  # looked up in PATH, as a shell would
             [program, *words[1:]],
             input=given,
             capture_output=True,

@@ -52,7 +52,7 @@ class ServiceCheck:
         self._note_before = record_of(folder).read()
 
     def wait(self, stays: ServiceManager) -> None:
-        """Return when the service has completed a pass; else raise `CommandError` with why not."""
+        """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
         with console(err=True).status("Waiting for the service to sync") as spinner:
             progress, progress_at = None, self._clock.monotonic()
             while True:
@@ -75,7 +75,7 @@ class ServiceCheck:
                 asyncio.run(asyncio.sleep(_POLL_S))
 
     def _restart_earlier_watcher(self, status: FolderStatus) -> None:
-        """Have a process of an earlier installation read the login again; cron restarts none.
+        """Make a process of an earlier installation reload its login, since cron restarts none.
 
         Such a process may take the folder at any time, even after the new one has started.
         """

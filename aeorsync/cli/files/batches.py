@@ -122,7 +122,7 @@ class BatchTransfer:
         ]
 
     async def _carry(self, work: PassContext, act: Act, planner: Planner) -> set[str]:
-        """Carry out the plan until only files are left that keep changing, and return those."""
+        """Execute the plan until only files that keep changing are left, and return those."""
         stats, traffic, patience = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
         self._shown.expect(_size(plan))
@@ -197,10 +197,10 @@ def _size(plan: Plan) -> int:
 
 
 async def list_remote_folder(client: BaseClient, scope: RemoteScope) -> dict[str, RemoteState]:
-    """Return everything in a folder on the server by relative paths, with the chunks of files.
+    """Return everything in a folder on the server by relative path, with the files' chunks.
 
     Raises:
-        AeorError: The server cannot be reached, or its answer is invalid.
+        AeorError: The server cannot be reached, or its response is invalid.
     """
     found: dict[str, RemoteState] = {}
     async for page in diff_pages(_server(client, scope).diff, None, scope.globs):
@@ -224,7 +224,7 @@ class _RetryTimer:
         self._pauses = Backoff()
 
     async def rest(self, client: BaseClient, error: UnavailableError, done: int) -> None:
-        """Wait a moment, or raise ``error`` if the time is over; it starts again with progress."""
+        """Wait briefly, or raise ``error`` after the timeout. Progress resets the timeout."""
         now = self._clock.monotonic()
         if done > self._done:
             self._done, self._since, self._pauses = done, now, Backoff()

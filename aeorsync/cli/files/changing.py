@@ -294,7 +294,7 @@ async def _delete(
 
 
 def _resolve_sources_and_target(paths: list[str], server: ServerOptions) -> list[ServerPath]:
-    if len(paths) < 2:  # noqa: PLR2004  # one and its goal
+    if len(paths) < 2:  # noqa: PLR2004  # a source and a destination
         raise CommandError("specify a source and a destination", Exit.USAGE)
     return resolve_paths(paths, server)
 

@@ -1,4 +1,4 @@
-"""Shows what differs between two contents of a path: of texts the lines, of others the size."""
+"""Shows the difference between two versions: by line for text, otherwise by size."""
 
 import difflib
 from typing import Final
@@ -10,7 +10,7 @@ from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MIB
 
 MAX_COMPARED: Final = 8 * MIB
-"""Bytes of a content that is compared."""
+"""The maximum size of a version that is compared."""
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
 

@@ -29,7 +29,7 @@ def is_plain(text: str, context: typer.Context) -> bool:
 
 
 def server_of(context: typer.Context) -> TargetNode:
-    """Return the server that the options in a line name, or else the usual one."""
+    """Return the server that the options on the command line select, or the default."""
     given = context.params
     return ServerOptions(given.get("url"), given.get("key"), given.get("profile")).node
 

@@ -48,7 +48,7 @@ commands = Commands()
 
 
 @commands.command("find", epilog=EPILOG)
-def find(  # noqa: PLR0913  # one parameter a flag
+def find(  # noqa: PLR0913  # one parameter per flag
     path: FolderArgument = "/",
     *,
     glob: Annotated[

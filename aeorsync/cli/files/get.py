@@ -69,7 +69,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
     sys.stdout.buffer.flush()
 
 
-def get(  # one parameter a flag
+def get(  # one parameter per flag
     wanted: Sequence[ServerPath],
     output: str | None,
     state: State,
@@ -109,7 +109,7 @@ class _Downloader:
         output: str | None,
         at: int | None,
     ) -> None:
-        """Fetch each path to its place on this machine."""
+        """Download each path to its local destination."""
         is_one = len(wanted) == 1
         files: list[Job] = []
         for one in wanted:
@@ -226,7 +226,7 @@ class _Downloader:
     async def _get(
         self, client: BaseClient, path: str, state: State, to: Path, shown: Path
     ) -> None:
-        """Fetch one file to ``to``; messages call that place ``shown``."""
+        """Download one file to ``to``. Messages refer to that path as ``shown``."""
         tell = self._shown.told(path)
         try:
             got = await client.get(path, to, overwrite=self._force, progress=tell, **asdict(state))

@@ -202,7 +202,7 @@ def _explain_no_versions(where: ServerPath) -> str | None:
 
 
 def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
-    """Yield lines for each version: what it was, and by which names it can be had."""
+    """Yield the lines that describe each version, with its id and snapshot."""
     import msgspec  # noqa: PLC0415  # loaded by now
 
     from aeorsync.client.model import History  # noqa: PLC0415

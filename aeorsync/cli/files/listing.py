@@ -87,7 +87,7 @@ commands = Commands()
 
 
 @commands.command("ls", epilog=LS_EPILOG)
-def ls(  # noqa: PLR0913  # one parameter a flag
+def ls(  # noqa: PLR0913  # one parameter per flag
     path: FolderArgument = "/",
     *,
     long: Annotated[bool, typer.Option("--long", "-l", help="Show sizes and times.")] = False,
@@ -146,7 +146,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         _require_complete(past)
         return
     if limit is not None and after is None and sort == "name" and not reverse:
-        after = ""  # so that --after goes on where this ends
+        after = ""  # so that --after continues where this listing ends
 
     async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
         entry = await client.stat(where.path, snapshot=snapshot, fork=fork)
@@ -217,7 +217,7 @@ def require_genuine(entries: "Sequence[Entry]") -> None:
 
 
 def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
-    """Show entries to a program, and whether there are more."""
+    """Print entries as JSON, and whether there are more."""
     items = [entry_json(entry) for entry in entries]
     say_json({"path": where.path, "items": items, "more": is_more})
 
@@ -365,7 +365,7 @@ def entry_rows(entries: "Sequence[Entry]", *, whole: bool) -> list[Text]:
 
 
 def entry_name(entry: "Entry", *, whole: bool) -> Text:
-    """Return the name of an entry, or its ``whole`` path, with what to know about it."""
+    """Return an entry's name or full path, with its link target and conflict status."""
     shown = name(entry.path if whole else entry.name, entry.kind, is_executable=entry.executable)
     if entry.is_folder:
         shown.append("/")

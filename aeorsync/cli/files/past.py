@@ -1,7 +1,7 @@
-"""``aeorsync restore``: brings back a file or a directory.
+"""``aeorsync restore``: restores a file or a directory.
 
 This module has the arguments and the help. `restore_to_time`, `restore_version` and `undelete` do
-the work; they are loaded when needed, since they load HTTP and the folder client.
+the work. They are loaded on demand, because they load HTTP and the folder client.
 """
 
 from dataclasses import replace

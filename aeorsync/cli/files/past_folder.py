@@ -25,7 +25,7 @@ class PastFolder:
         changes: The differences, by path.
         unknown: Paths whose earlier state is unknown.
         private: Private folders that differ. Nodes give no details when a parent is queried.
-        places: The path and version id from which to read each earlier file.
+        sources: The path and version id from which to read each earlier file.
     """
 
     path: str
@@ -57,8 +57,8 @@ class PastFolder:
         found: dict[str, RemoteState],
         report: TransferReport,
     ) -> None:
-        """Turn the contents of the folder, as they were listed, into those of then."""
-        await self.ask(client)  # the listing has what was written since the first time
+        """Change the current listing ``found`` into the listing of the earlier time."""
+        await self.ask(client)  # the listing may include changes made since the first request
         strip_mark: Callable[[str], str] = str
         if as_private(client):
             from aeorsync.core.private.seals import strip_mark  # noqa: PLC0415  # loads the ciphers
@@ -93,7 +93,7 @@ class PastFolder:
 
 
 async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None:
-    """Return what was different in a folder at a moment; None if no folder was there."""
+    """Return a folder's differences from an earlier time, or None if it was not a folder."""
     then = PastFolder(path, at)
     await then.ask(client)
     if path in then.changes:
@@ -106,7 +106,7 @@ async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None
 
 
 def state_of(entry: Entry) -> RemoteState:
-    """Return an entry without its chunks, so that it is fetched alone."""
+    """Return an entry's state without its chunks, so that it is downloaded separately."""
     content = (entry.target or "").encode()
     if not content and entry.content_hash:
         content = parse_hash(entry.content_hash)

@@ -289,7 +289,7 @@ def _format_first_names(names: Sequence[str]) -> str:
 
 
 def await_nodes(node: TargetNode, name: str) -> JsonResponse:
-    """Wait for the nodes that can be reached, and return how far all are."""
+    """Wait for the reachable nodes to finish, and return the progress of all nodes."""
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
             asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
@@ -306,7 +306,7 @@ def _fetch_purge_status(node: TargetNode, name: str) -> JsonResponse:
 
 
 def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
-    """Return the nodes that have more left to do than to collect bytes after a fixed time."""
+    """Return the nodes that have work left, apart from deferred garbage collection."""
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 

@@ -51,7 +51,7 @@ _UNUSED_TAG: Final = "0" * 8
 """Tag for temporary files in a source folder, where none are ever written."""
 
 
-def put(  # one parameter a flag
+def put(  # one parameter per flag
     sources: Sequence[Path],
     to: ServerPath,
     options: WriteOptions,
@@ -91,7 +91,7 @@ class _Uploader:
         self._shown = shown
 
     async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
-        """Store each source at its place on the server."""
+        """Upload each source to its destination on the server."""
         private = as_private(client)
         if private and (self._wish.fork or self._wish.content_type):
             text = "--fork and --type cannot be used in it; nothing was changed"

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
 
 class RestoreTarget:
-    """Makes the local steps of a restore; for a path on the server they do nothing.
+    """Performs the local steps of a restore. They do nothing for a path on the server.
 
     Attributes:
         folder: The synced folder, if the user has named a path in it and it can be restored.
         before: How the disk differed from the server when the command began.
-        changed_here: How many paths were changed on the disk.
+        local_change_count: The number of paths that were changed on the disk.
     """
 
     def __init__(self, where: ServerPath) -> None:
@@ -76,12 +76,12 @@ class RestoreTarget:
         the server's version, and the restore would then destroy the uploaded one.
         """
         if self.folder is not None:
-            if unversioned:  # the user may have worked on while the question was open
+            if unversioned:  # the user may have changed files during the confirmation prompt
                 self.before = self.folder.compare()
             self.folder.save(self.changes_in(unversioned))
 
     def apply(self, shortfall: RestoreFailures, undo: Sequence[Text]) -> None:
-        """Make the disk equal to the server, and add what still differs to ``shortfall``.
+        """Make the disk match the server, and add the remaining differences to ``failures``.
 
         If that fails or is interrupted, the lines in ``undo`` are printed before the error.
         """
@@ -96,7 +96,7 @@ class RestoreTarget:
         self.add_unusable(shortfall)
 
     def refill(self, shortfall: RestoreFailures) -> None:
-        """Download what is missing on the disk, and add what is still missing to ``shortfall``."""
+        """Download the files that are missing on the disk, and add the rest to ``failures``."""
         if self.folder is not None:
             self._count(self.folder.refill(shortfall.on_server))
             relevant = {
@@ -108,7 +108,7 @@ class RestoreTarget:
         self.add_unusable(shortfall)
 
     def add_unusable(self, shortfall: RestoreFailures) -> None:
-        """Add the local path to ``shortfall`` if nothing can be restored on the disk."""
+        """Add the local path to ``failures`` if nothing can be restored on the disk."""
         if self._unusable is not None:
             shortfall.on_disk[str(self.where.local)] = self._unusable
 

@@ -20,15 +20,15 @@ class SourceFolder:
     """A local folder, or some of its entries. Blocking.
 
     Attributes:
-        gives: The uploads found, each folder before its contents.
-        taken: Paths that the server has, and that must not be replaced.
-        problems: Why other files are left out, by their paths on the server.
+        uploads: The uploads found, each folder before its contents.
+        existing_paths: Paths that the server has, and that must not be replaced.
+        problems: Why other files are skipped, by their paths on the server.
     """
 
     def __init__(
         self, folder: Path, path: str, wish: WriteOptions, some: Sequence[str] | None = None
     ) -> None:
-        """Read the folder, or ``some`` of its entries; symlinks in it are not followed."""
+        """Scan the folder, or only the entries in ``only_names``. Symlinks are not followed."""
         self.folder = folder
         self.scope = RemoteScope.from_path(path)
         self.taken: Container[str] = frozenset()
@@ -39,7 +39,7 @@ class SourceFolder:
         self.gives = list(self._scan())
 
     def leave_out(self, path: str, why: str) -> None:
-        """Take a path out of the uploads, with all that is in it."""
+        """Remove a path and its contents from the uploads."""
         rest = [one for one in self.gives if not f"{one.path}/".startswith(f"{path}/")]
         if len(rest) < len(self.gives):
             self.gives = rest

@@ -40,7 +40,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.limits import MIB
 
 LARGE: Final = 8 * MIB
-"""Files of more bytes are fetched separately."""
+"""Files larger than this are downloaded separately."""
 
 
 def create_target_folder(folder: Path, path: str) -> str:
@@ -54,11 +54,11 @@ def create_target_folder(folder: Path, path: str) -> str:
 
 
 class TargetFolder:
-    """Plans what is fetched into a folder. Blocking; for one thread at a time.
+    """Plans the downloads into a folder. Blocking, and for one thread at a time.
 
     Attributes:
-        alone: Sizes of files that are fetched separately: large files, whose download a repeated
-            command continues, and files whose versions are not known.
+        separate_downloads: Sizes of the files that are not downloaded in a batch: large files,
+            whose download a repeated command resumes, and files whose versions are unknown.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class TargetFolder:
         *,
         force: bool,
     ) -> None:
-        """Prepare."""
+        """Prepare to download the entries in ``found``."""
         self.alone: dict[str, int] = {}
         self._root = root
         self._scope = scope

@@ -1,7 +1,7 @@
-"""Shared by ``get`` and ``put``: a progress bar, several transfers at a time, and a summary.
+"""Shared by ``get`` and ``put``: a progress bar, concurrent transfers and a summary.
 
-If one file cannot be transferred, the others go on; the summary names it, and the exit code is 1.
-If the server cannot be reached any more, all transfers stop.
+If one file cannot be transferred, the others continue. The summary names that file, and the exit
+code is 1. If the server becomes unreachable, all transfers stop.
 """
 
 import asyncio
@@ -44,12 +44,12 @@ class TransferReport:
     """The results of a command.
 
     Attributes:
-        moved: Files that were transferred, by their paths on the server.
-        skipped: Files that were on both sides already.
+        transferred: Files that were transferred, by their paths on the server.
+        skipped: The number of files that were already on both sides.
         size: Bytes of the transferred files.
         problems: Why other files were not transferred.
         notes: Further remarks for the user.
-        exit_code: That of the command if there are problems.
+        exit_code: The command's exit code if there are problems.
     """
 
     moved: list[str] = field(default_factory=list)

@@ -95,7 +95,7 @@ def cat(
 
 
 @commands.command("get", epilog=GET_EPILOG)
-def get(  # noqa: PLR0913  # one parameter a flag
+def get(  # noqa: PLR0913  # one parameter per flag
     paths: Annotated[
         list[str],
         typer.Argument(
@@ -174,7 +174,7 @@ def put(
     """Upload files, folders or standard input."""
     from aeorsync.cli.files import put  # noqa: PLC0415
 
-    if len(paths) < 2:  # noqa: PLR2004  # one and its goal
+    if len(paths) < 2:  # noqa: PLR2004  # a source and a destination
         raise CommandError(
             "specify a source and a destination: aeorsync put FILE... PATH", Exit.USAGE
         )

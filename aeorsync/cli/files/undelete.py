@@ -116,7 +116,7 @@ async def _deleted_at(client: BaseClient, path: str) -> list[Trashed]:
 
 
 async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
-    """Return what `_in_directory` brings back."""
+    """Return the entries that `_undelete_emptied_directory` would restore."""
     if not await is_folder(client, path):
         return []
     async for _ in client.list(path):
@@ -154,7 +154,7 @@ def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
 async def _in_directory(
     client: BaseClient, path: str, error: ConflictError
 ) -> Undeleted | _NotDeleted:
-    """Bring back what was deleted last in a directory, if that has left it empty."""
+    """Restore the most recent deletions in a directory, if they left it empty."""
     if not await is_folder(client, path):
         return _NotDeleted(error)
     trash = await client.trash(path, None)

@@ -24,7 +24,7 @@ def ask_yes_no(question: str) -> bool:
 
 
 def confirm(question: str, *, is_agreed: bool) -> None:
-    """Return if the user agrees, or has agreed by a flag; else, or without a terminal, fail."""
+    """Ask for confirmation, unless a flag gave it. Fails on "no" and without a terminal."""
     if is_agreed:
         return
     if not sys.stdin.isatty():
@@ -38,6 +38,6 @@ def confirm(question: str, *, is_agreed: bool) -> None:
 
 
 def confirm_at_terminal(question: str, *, is_agreed: bool) -> None:
-    """Return if the user agrees, has agreed by a flag, or there is no terminal to ask at."""
+    """Ask for confirmation only if there is a terminal and no flag gave it."""
     if sys.stdin.isatty():
         confirm(question, is_agreed=is_agreed)

@@ -18,7 +18,7 @@ def first_steps(node: TargetNode) -> str:
 
 
 def unknown_authority(node: TargetNode) -> str:
-    """Return what to do about a server whose certificate an unknown authority signed."""
+    """Return advice for a server whose certificate is signed by an unknown CA."""
     if Profiles.for_current_user().ca_fingerprint_of(node.url) is None:
         return (
             f"{node.url} has a certificate from an untrusted certificate authority, so "

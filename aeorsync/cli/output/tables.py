@@ -88,7 +88,7 @@ def _format_clock_offset(peer: dict[str, Any]) -> str:
 
 
 def _format_globs(texts: list[str]) -> str:
-    """Return the globs of a link; marks those that match no path, which older nodes accepted."""
+    """Format a peer's globs. Marks globs that can match no path, which older nodes accepted."""
     return ", ".join(
         f"{text} (which matches nothing)" if Glob.parse(text).matches_no_path else text
         for text in texts
@@ -105,7 +105,7 @@ def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
 
 
 def _notes(peer: dict[str, Any]) -> list[str]:
-    """Return the problems of a peer, and the settings of its link."""
+    """Return the problems of a peer, and the settings of its connection."""
     error = peer["sync_status"]["last_error"]
     errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
     notes = list(dict.fromkeys(text for text in errors if text))
@@ -115,7 +115,7 @@ def _notes(peer: dict[str, Any]) -> list[str]:
 
 
 def describe_peer_settings(peer: dict[str, Any]) -> list[str]:
-    """Return the settings of the link to a peer that differ from the defaults."""
+    """Return the settings of a peer connection that differ from the defaults."""
     notes: list[str] = []
     if peer.get("direction", "both") != "both":
         notes.append(f"only {peer['direction']}")

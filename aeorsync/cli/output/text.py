@@ -44,7 +44,7 @@ def author_name(username: str | None, label: str | None, key_id: str) -> str:
 
 
 def say_json(value: Any) -> None:  # noqa: ANN401  # any JSON
-    """Print for a program: one line."""
+    """Print a value as one line of JSON."""
     print(json.dumps(value), flush=True)  # noqa: T201 - this line is the product
 
 
@@ -57,9 +57,9 @@ def name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
 
 
 def table(*columns: str, whole: Container[str] = _WHOLE) -> Table:
-    """Return a table that cuts nothing off, so that its values can be copied.
+    """Return a table that truncates nothing, so that its values can be copied.
 
-    Those in the columns ``whole`` stay in one piece as long as there is room.
+    Values in the ``no_wrap`` columns stay on one line if they fit.
     """
     made = Table(box=SIMPLE_HEAD, pad_edge=False, show_edge=False, header_style="dim")
     for column in columns:
