@@ -25,7 +25,7 @@ def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) 
         if disconnected:
             text = (
                 "warning: this node is not connected to "
-                f"{join_printable(map(peer_name, disconnected))}. The change takes effect there only "
-                "after the nodes have synced"
+                f"{join_printable(map(peer_name, disconnected))}. The change takes effect "
+                "there only after the nodes have synced"
             )
             say(Text(text, "yellow"), err=True)

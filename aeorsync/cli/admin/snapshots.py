@@ -117,9 +117,9 @@ def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
     if matching := [name for name in names if name.startswith(f"{PRE_RESTORE_PREFIX} ")]:
         return matching[-1]
     raise CommandError(
-        f"there is no snapshot {PRE_RESTORE_PREFIX}: only a restore from a snapshot creates one. To "
-        "undo another restore, run the command that it printed, or find the time with "
-        "aeorsync history",
+        f"there is no snapshot {PRE_RESTORE_PREFIX}: only a restore from a snapshot creates "
+        "one. To undo another restore, run the command that it printed, or find the time "
+        "with aeorsync history",
         Exit.NOT_FOUND,
     )
 
