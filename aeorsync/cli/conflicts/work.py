@@ -72,18 +72,18 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
 
 async def _conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Conflict], bool]:
     """Return the conflicts outside locked private folders, and whether any were omitted."""
-    found, roots, shut = [], PrivateRootFinder(client), Counter[str]()
+    found, roots, locked_counts = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
         if mark and not as_private(client) and await roots.has_key_files(root):
-            shut[root] += 1
+            locked_counts[root] += 1
         else:
             found.append(one)
     top = TreePath(where.path.partition("*")[0].rstrip("/") or "/")
-    named = [root for root in shut if is_inside(TreePath(root), top)]
+    named = [root for root in locked_counts if is_inside(TreePath(root), top)]
     for root in named:
         command = node_command(where.node, "conflicts", "list", root)
-        text = f"{count(shut[root], 'conflict')} in a private folder: {command}"
+        text = f"{count(locked_counts[root], 'conflict')} in a private folder: {command}"
         say(Text(f"note: {text}", "yellow"), err=True)
     return found, bool(named)
 
@@ -135,8 +135,8 @@ def resolve(
         chosen = _chosen_version(conflict, pick, where)
         if dry_run:
             return _Resolution(conflict, chosen)
-        made = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
-        return _Resolution(conflict, chosen, made.kept)
+        result = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
+        return _Resolution(conflict, chosen, result.kept)
 
     done, failed = _on_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
     if as_json:
@@ -148,9 +148,9 @@ def resolve(
     else:
         for one in done:
             say(*_result_lines(node, one, dry_run=dry_run))
-        back = [one.conflict.path for one in done if not one.chosen.deleted]
-        if back and not dry_run and not _is_private(wanted):
-            say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, back)}", "cyan"))
+        undoable = [one.conflict.path for one in done if not one.chosen.deleted]
+        if undoable and not dry_run and not _is_private(wanted):
+            say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan"))
         if not done and not failed:
             say(Text("no conflicts there", "green"))
     _report_failures(failed)
@@ -162,8 +162,8 @@ def keep_both(
     """Resolve conflicts, saving the other versions as copies."""
 
     async def keep(client: BaseClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
-        stays = None if pick is None else _chosen_version(conflict, pick, where).id
-        return await client.keep_both(conflict.path, name, stays, if_match=conflict.etag)
+        kept_id = None if pick is None else _chosen_version(conflict, pick, where).id
+        return await client.keep_both(conflict.path, name, kept_id, if_match=conflict.etag)
 
     done, failed = _on_conflicts(wanted, keep, are_globs=are_globs)
     if as_json:
@@ -234,8 +234,8 @@ async def _undo(
     failed: _Failed = []
     for where in wanted:
         try:
-            settled = version or await _current_version(client, where)
-            done.append(await client.undo_resolve(where.path, settled))
+            resolving_version = version or await _current_version(client, where)
+            done.append(await client.undo_resolve(where.path, resolving_version))
             undone.append(where.path)
         except AeorError as error:
             if error.retry or len(wanted) == 1:
