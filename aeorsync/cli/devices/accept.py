@@ -94,8 +94,8 @@ def accept(
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
-    arrival = redeem_code(address, given)
-    node, welcome = arrival.node, arrival.welcome
+    redeemed = redeem_code(address, given)
+    node, welcome = redeemed.node, redeemed.welcome
     path = parse(welcome.path)
     if local is None:
         local = Path.home() / local_name(path)
@@ -105,7 +105,7 @@ def accept(
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
-    kept = set_up_folder(
+    setup = set_up_folder(
         node,
         path,
         local,
@@ -115,24 +115,24 @@ def accept(
         cluster=welcome.cluster,
         may_merge=yes,
     )
-    limit = limits(kept.stays)
+    limit = limits(setup.stays)
     if as_json:
-        facts = {"url": node.url, "path": path, "folder": str(local)}
-        facts |= {"key_id": str(welcome.key_id), "label": welcome.label}
-        result = {"stays": kept.stays.value, "limit": limit, "problems": kept.problems}
-        say_json({**facts, "fingerprint": arrival.fingerprint, **result})
+        fields = {"url": node.url, "path": path, "folder": str(local)}
+        fields |= {"key_id": str(welcome.key_id), "label": welcome.label}
+        result = {"stays": setup.stays.value, "limit": limit, "problems": setup.problems}
+        say_json({**fields, "fingerprint": redeemed.fingerprint, **result})
         return
-    here = f"{count(kept.files, 'file')} {'is' if kept.files == 1 else 'are'} here."
+    summary = f"{count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
     state = "The folder stays in sync"
-    if kept.problems:
-        here += f" {count(kept.problems, 'path')} could not be synced; see aeorsync sync status."
+    if setup.problems:
+        summary += f" {count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
         state = "The rest stays in sync"
-    if kept.stays is ServiceManager.NO:
-        say(Text(f"{here} {without_service(local)}"))
+    if setup.stays is ServiceManager.NO:
+        say(Text(f"{summary} {without_service(local)}"))
     elif limit is not None:
-        say(Text(f"{here} {state} while the service runs."), Text(limit))
+        say(Text(f"{summary} {state} while the service runs."), Text(limit))
     else:
-        say(Text(f"{here} {state}, also after a restart."))
+        say(Text(f"{summary} {state}, also after a restart."))
 
 
 def _has_files(local: Path) -> bool:
