@@ -117,11 +117,11 @@ def set_up_folder(
     if lines:
         text = f"{local} keeps its settings in {file}. To use the new key as intended, write"
         say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
-    stays = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
+    manager = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
-    note = record_of(folder).read()
+    status = record_of(folder).read()
     files = sum(not name.startswith(PREFIX) for name in names)
-    return SetupResult(stays, files, 0 if note is None else note.problem_count)
+    return SetupResult(manager, files, 0 if status is None else status.problem_count)
 
 
 def start_syncing(
@@ -141,28 +141,28 @@ def start_syncing(
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
         was_running, check = is_running(folder), ServiceCheck(folder)
-        stays = install(SYNC_SERVICE) if has_service else ServiceManager.NO
+        manager = install(SYNC_SERVICE) if has_service else ServiceManager.NO
     is_held = code == Exit.DATA_LOCKED and was_running
-    if stays is ServiceManager.NO:
+    if manager is ServiceManager.NO:
         can_succeed = is_held and is_syncing(folder)
     else:
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
     if not (code in _PASS_COMPLETED or can_succeed):
-        raise _not_in_sync_error(folder, stays, code)
+        raise _not_in_sync_error(folder, manager, code)
     if (
-        is_held and is_moved and stays in {ServiceManager.CRON, ServiceManager.NO}
+        is_held and is_moved and manager in {ServiceManager.CRON, ServiceManager.NO}
     ):  # these end no process
         text = (
             f"a process is syncing {folder.local} through the old address; stop it, then run: "
             f"{AGAIN}"
         )
         raise CommandError(text, code)
-    if stays is not ServiceManager.NO:
+    if manager is not ServiceManager.NO:
         try:
-            check.wait(stays)
+            check.wait(manager)
         except KeyboardInterrupt:
-            raise _not_in_sync_error(folder, stays, Exit.INTERRUPTED) from None
-    return stays
+            raise _not_in_sync_error(folder, manager, Exit.INTERRUPTED) from None
+    return manager
 
 
 def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
@@ -179,12 +179,12 @@ def without_service(local: Path) -> str:
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
 
 
-def _not_in_sync_error(folder: SyncFolder, stays: ServiceManager, code: int) -> CommandError:
+def _not_in_sync_error(folder: SyncFolder, manager: ServiceManager, code: int) -> CommandError:
     text = f"{folder.local} is set up, but not in sync yet."
-    if stays is ServiceManager.NO:
+    if manager is ServiceManager.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
     if code in _NOT_RETRIED:
-        advice = f"Resolve the error above, then run `{restart_command(SYNC_SERVICE, stays)}`."
+        advice = f"Resolve the error above, then run `{restart_command(SYNC_SERVICE, manager)}`."
         return CommandError(f"{text} The service cannot sync it either. {advice}", code)
     does = "continues" if code == Exit.INTERRUPTED else "retries"
     advice = f"The service {does} in the background. To check on it, run: aeorsync sync status"
@@ -249,8 +249,8 @@ def _require_same_place(
     them.
     """
     old = known.remote
-    notes = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(known.local, old.path)
-    clusters = {note.cluster for _, note in notes if note.has_address(old.url)}
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(known.local, old.path)
+    clusters = {status.cluster for _, status in records if status.has_address(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(
             f"{known.local} is synced with {old.url}{old.path} already; nothing was changed. "
