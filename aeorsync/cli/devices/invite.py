@@ -116,13 +116,13 @@ def invite(
             from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
             body["user_id"] = find_user_id(target, user)
-        made = _create_invitation(target, body)
+        invitation = _create_invitation(target, body)
         if caller.as_json:
-            say_json(made)
+            say_json(invitation)
             return
-        _show(made)
+        _show(invitation)
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
-        _await_guest(target, made, may_write=not read)
+        _await_guest(target, invitation, may_write=not read)
         sys.stdout.flush()  # a foreground node keeps the command running
 
 
@@ -150,23 +150,23 @@ def _folder(
     """Resolve a folder argument to a node and a path on it."""
     is_url = text.startswith(_URLS)
     local = None if is_url else parse_local(RawValue(text, "PATH"))
-    is_here = local is not None and local.is_dir()
-    found = find_local_path(text) if is_here else None
+    is_local = local is not None and local.is_dir()
+    found = find_local_path(text) if is_local else None
     is_only_local = starts_with_dot(text) or text.startswith("~")
-    there = None if is_only_local else parse_server_path(text, caller)
-    if found is not None and there is not None and there.path == found.path:
-        there = None
-    if there is not None:
-        _require_plain(there.node, there.path)
-    has_it = there is not None and (
-        there.path == ROOT
-        or run_with_client(there.node, lambda client: is_folder(client, there.path))
+    remote = None if is_only_local else parse_server_path(text, caller)
+    if found is not None and remote is not None and remote.path == found.path:
+        remote = None
+    if remote is not None:
+        _require_plain(remote.node, remote.path)
+    exists_remotely = remote is not None and (
+        remote.path == ROOT
+        or run_with_client(remote.node, lambda client: is_folder(client, remote.path))
     )
-    if is_here and has_it and not _ask_if_local(text):
-        is_here = False
-    if not is_here:
-        if there is not None and has_it:
-            return there.node, there.path
+    if is_local and exists_remotely and not _ask_if_local(text):
+        is_local = False
+    if not is_local:
+        if remote is not None and exists_remotely:
+            return remote.node, remote.path
         if local is not None and local.exists():
             raise CommandError(
                 f"{local} is a file; invite to the folder that it is in", Exit.USAGE
@@ -185,11 +185,11 @@ def _folder(
 
 def _require_plain(node: TargetNode, path: TreePath) -> None:
     """Reject a private folder, since an invitation's key would reach only its marker file."""
-    why = (
+    reason = (
         "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
         "private invite"
     )
-    require_plain(ServerPath(node, path, is_folder=False), why)
+    require_plain(ServerPath(node, path, is_folder=False), reason)
 
 
 def _ask_if_local(text: str) -> bool:
@@ -239,10 +239,10 @@ def _set_up_sync(
         node, lambda client: is_folder(client, path)
     ):
         _confirm_merge(node, path, local)
-    kept = set_up_folder(
+    setup = set_up_folder(
         node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json
     )
-    _warn_of_limits(local, kept.stays)
+    _warn_of_limits(local, setup.stays)
     return node, path
 
 
@@ -274,30 +274,30 @@ async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
         return await anext(entries, None) is None
 
 
-def _warn_of_limits(local: Path, stays: "ServiceManager") -> None:
+def _warn_of_limits(local: Path, manager: "ServiceManager") -> None:
     from aeorsync.cli.devices.folder_setup import without_service  # noqa: PLC0415
     from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
 
-    if stays is ServiceManager.NO:
+    if manager is ServiceManager.NO:
         say(Text(without_service(local), "yellow"), err=True)
-    say_limits(stays)
+    say_limits(manager)
 
 
-def _show(made: JsonResponse) -> None:
-    until = datetime.fromtimestamp(made["expires_at"] / 1000, UTC).astimezone()
-    say(Text.assemble("On the other computer:  ", (printable(made["command"]), "bold")))
-    if made["url"].startswith("http:"):
+def _show(invitation: JsonResponse) -> None:
+    until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
+    say(Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold")))
+    if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
-        say(Text(UNENCRYPTED_WARNING.format(printable(made["url"])), "yellow"), err=True)
+        say(Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True)
     text = f"The code works once, until {until:%H:%M}."
-    if made["path"] is None or not sys.stdout.isatty():
+    if invitation["path"] is None or not sys.stdout.isatty():
         say(Text(text))
         return
     say(Text(f"{text} Or scan this with a phone:"))
     say(
         Text(
-            _render_qr_code(f"{made['url']}/console/#sign-in={made['code']}"),
+            _render_qr_code(f"{invitation['url']}/console/#sign-in={invitation['code']}"),
             "bright_white on black",
         )
     )
@@ -312,13 +312,13 @@ def _render_qr_code(link: str) -> str:
     return drawn.getvalue().rstrip("\n")
 
 
-def _await_guest(node: TargetNode, made: JsonResponse, *, may_write: bool) -> None:
+def _await_guest(node: TargetNode, invitation: JsonResponse, *, may_write: bool) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
-    place = f"/invitations/{made['code'].partition('-')[0]}"
+    url_path = f"/invitations/{invitation['code'].partition('-')[0]}"
 
     async def came(client: "BaseClient") -> Any:  # noqa: ANN401  # any JSON
         while True:
-            state = await client.call("GET", place)
+            state = await client.call("GET", url_path)
             if state["state"] != "open":
                 return state
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -326,11 +326,11 @@ def _await_guest(node: TargetNode, made: JsonResponse, *, may_write: bool) -> No
     state = run_with_client(node, came)
     name = printable(state["label"] or "")
     if state["state"] == "ended":
-        why = "after three wrong attempts" if not state["tries_left"] else "unused"
-        raise CommandError(f"The code has expired {why}. Run this command again for a new one")
-    if made["path"] is None:
+        reason = "after three wrong attempts" if not state["tries_left"] else "unused"
+        raise CommandError(f"The code has expired {reason}. Run this command again for a new one")
+    if invitation["path"] is None:
         say(Text(f"{name} joins the cluster."))
         return
     may = "read and change" if may_write else "read"
-    what = f"It may {may} {printable(made['path'])}; to revoke its access:"
+    what = f"It may {may} {printable(invitation['path'])}; to revoke its access:"
     say(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))
