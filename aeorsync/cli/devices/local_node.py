@@ -52,29 +52,29 @@ def ensure_node_running(
     if asyncio.run(_responds(node.url)):
         yield
         return
-    place = urlsplit(node.url)
-    if not is_loopback(place.hostname or ""):
-        text = f"No response from {place.netloc}. Is that machine on, and in this network?"
+    address = urlsplit(node.url)
+    if not is_loopback(address.hostname or ""):
+        text = f"No response from {address.netloc}. Is that machine on, and in this network?"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     if not may_start:
-        text = f"no node responds at {place.netloc}; to start one, specify a local folder"
+        text = f"no node responds at {address.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _URL if is_unconfigured() and not is_named else node.url
     service, data = _service(url), app_directory("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
         text = (
-            f"the node for your key does not respond at {place.netloc}; start it. To create a "
+            f"the node for your key does not respond at {address.netloc}; start it. To create a "
             "new node"
         )
         raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
     text = f"No node is running here yet. Starting one, with its data in {data}"
     say(Text(text, "dim"), err=True)
     durable.make_folders(data.parent, mode=0o700)
-    stays = install(service) if has_service else ServiceManager.NO
-    if stays is not ServiceManager.NO:
+    manager = install(service) if has_service else ServiceManager.NO
+    if manager is not ServiceManager.NO:
         _log_in(url, data, None)
-        say_limits(stays)
+        say_limits(manager)
         yield
         return
     with _in_foreground(service) as process:
