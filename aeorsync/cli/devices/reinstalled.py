@@ -27,7 +27,7 @@ _PAUSE_S: Final = 0.25
 
 def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) -> bool:
     """Whether a folder was synced with another cluster at the address of ``node``."""
-    known = {note.cluster for _, note in _records(folder) if note.cluster}
+    known = {status.cluster for _, status in _records(folder) if status.cluster}
     if not (cluster and known) or cluster in known:
         return False
     # A cluster that has merged with another one has a new name.
@@ -50,14 +50,14 @@ def require_consent(local: Path, node: TargetNode) -> None:
 
 def forget_old_cluster(folder: SyncFolder) -> None:
     """Drop the folder's records for its address, as ``sync forget`` does. No file is changed."""
-    for record, note in _records(folder):
+    for record, status in _records(folder):
         if not _forget(record):
             raise CommandError(
                 f"a process still syncs {folder.local} with the old node. Stop it, then ask for a"
                 " new code and run this command again with --yes",
                 Exit.DATA_LOCKED,
             )
-        remove_sync_marker(record, note)
+        remove_sync_marker(record, status)
 
 
 def _forget(record: FolderRecord) -> bool:
@@ -74,4 +74,4 @@ def _records(folder: SyncFolder) -> list[tuple[FolderRecord, StatusRecord]]:
     records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
         folder.local, folder.remote.path
     )
-    return [(record, note) for record, note in records if note.has_address(folder.remote.url)]
+    return [(record, status) for record, status in records if status.has_address(folder.remote.url)]
