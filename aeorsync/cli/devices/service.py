@@ -72,13 +72,13 @@ SYNC_SERVICE: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 def install(service: Service, *, start: bool = True) -> ServiceManager:
     """Enable a service at boot and (re)start it now. Returns the service manager used."""
     command = command_of(service)
-    for way, begin in (
+    for manager, installer in (
         (ServiceManager.SYSTEMD, _install_systemd),
         (ServiceManager.LAUNCHD, _install_launchd),
         (ServiceManager.CRON, _install_cron),
     ):
-        if begin(service, command, start=start):
-            return way
+        if installer(service, command, start=start):
+            return manager
     return ServiceManager.NO
 
 
@@ -92,33 +92,33 @@ def update_restart_rules(service: Service) -> None:
             _command_succeeds("systemctl", "--user", "daemon-reload")
 
 
-def limits(stays: ServiceManager) -> str | None:
+def limits(manager: ServiceManager) -> str | None:
     """Describe when a service does not run. None if it always runs.
 
     User services require a login session, unless systemd lingering is enabled.
     """
-    lingers = stays is ServiceManager.SYSTEMD and _command_succeeds("loginctl", "enable-linger")
-    if stays is not ServiceManager.NO and services.is_wsl():
-        return _wsl_limit(stays)
-    if stays is ServiceManager.SYSTEMD and not lingers:
+    lingers = manager is ServiceManager.SYSTEMD and _command_succeeds("loginctl", "enable-linger")
+    if manager is not ServiceManager.NO and services.is_wsl():
+        return _wsl_limit(manager)
+    if manager is ServiceManager.SYSTEMD and not lingers:
         return (
             f"Runs while you are logged in. To run always: sudo loginctl enable-linger {getuser()}"
         )
-    return "Runs while you are logged in." if stays is ServiceManager.LAUNCHD else None
+    return "Runs while you are logged in." if manager is ServiceManager.LAUNCHD else None
 
 
 @cache
-def say_limits(stays: ServiceManager) -> None:
+def say_limits(manager: ServiceManager) -> None:
     """Print the `limits` once, although a command may install two services."""
-    if limit := limits(stays):
+    if limit := limits(manager):
         say(Text(limit), err=True)
 
 
-def _wsl_limit(stays: ServiceManager) -> str:
+def _wsl_limit(manager: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
     command = (
-        ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
+        ["sleep", "infinity"] if manager is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
     )
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
@@ -127,26 +127,26 @@ def _wsl_limit(stays: ServiceManager) -> str:
     )
 
 
-def restart_command(service: Service, stays: ServiceManager) -> str:
+def restart_command(service: Service, manager: ServiceManager) -> str:
     """Return the shell command that starts an installed service again."""
-    if stays is ServiceManager.SYSTEMD:
+    if manager is ServiceManager.SYSTEMD:
         return f"systemctl --user restart {service.name}"
-    if stays is ServiceManager.LAUNCHD:
+    if manager is ServiceManager.LAUNCHD:
         return f"launchctl kickstart -k gui/{os.getuid()}/{service.name}"
     return f"nohup {shlex.join(command_of(service))} > /dev/null 2>&1 &"
 
 
-def has_failed(service: Service, stays: ServiceManager) -> bool:
+def has_failed(service: Service, manager: ServiceManager) -> bool:
     """Whether systemd has given up on a service. The other managers never say so."""
-    if stays is not ServiceManager.SYSTEMD:
+    if manager is not ServiceManager.SYSTEMD:
         return False
     done = _run("systemctl", "--user", "is-failed", service.name)
     return done is not None and done.stdout.strip() == "failed"
 
 
-def last_output(service: Service, stays: ServiceManager, since_ms: int) -> str:
+def last_output(service: Service, manager: ServiceManager, since_ms: int) -> str:
     """Return the end of a service's log since a time; only systemd keeps one."""
-    if stays is not ServiceManager.SYSTEMD:
+    if manager is not ServiceManager.SYSTEMD:
         return ""
     since = f"--since=@{since_ms // 1000}"
     done = _run("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")
@@ -158,10 +158,10 @@ def command_of(service: Service) -> list[str]:
     called = Path(sys.argv[0])
     is_program = called.name == "aeorsync" and called.is_file()
     program = [str(called.absolute())] if is_program else [sys.executable, "-m", "aeorsync"]
-    told = services.location_variables()
+    variables = services.location_variables()
     if service == SYNC_SERVICE and service_environment.file_path().exists():
-        told.append(f"{service_environment.FILE_VARIABLE}={service_environment.file_path()}")
-    return [*(["/usr/bin/env", *told] if told else []), *program, *service.arguments]
+        variables.append(f"{service_environment.FILE_VARIABLE}={service_environment.file_path()}")
+    return [*(["/usr/bin/env", *variables] if variables else []), *program, *service.arguments]
 
 
 def _install_systemd(service: Service, command: list[str], *, start: bool = True) -> bool:
@@ -317,8 +317,8 @@ def _is_earlier_line(line: str, command: list[str]) -> bool:
     """Whether a crontab line runs the same service with the same settings, by whatever program."""
 
     def plain(words: list[str]) -> tuple[list[str], str]:
-        places = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
-        return places, _normalize_command(_unit_command_line(words))
+        variables = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
+        return variables, _normalize_command(_unit_command_line(words))
 
     found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
     try:
