@@ -51,25 +51,25 @@ class ServiceCheck:
         self._may_pause_at = 0.0
         self._note_before = record_of(folder).read()
 
-    def wait(self, stays: ServiceManager) -> None:
+    def wait(self, manager: ServiceManager) -> None:
         """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
         with console(err=True).status("Waiting for the service to sync") as spinner:
             progress, progress_at = None, self._clock.monotonic()
             while True:
                 status = read_status(record_of(self._folder))
-                if status is not None and self._has_synced(status, stays):
+                if status is not None and self._has_synced(status, manager):
                     return
-                if status is not None and stays is ServiceManager.CRON:
+                if status is not None and manager is ServiceManager.CRON:
                     self._restart_earlier_watcher(status)
-                note = None if status is None else status.note
-                if note is not None and progress != (now := _progress_of(note)):
+                stored = None if status is None else status.note
+                if stored is not None and progress != (now := _progress_of(stored)):
                     progress, progress_at = now, self._clock.monotonic()
-                    left = f": {count(note.waiting, 'path')} left" if note.waiting else ""
+                    left = f": {count(stored.waiting, 'path')} left" if stored.waiting else ""
                     spinner.update(f"Waiting for the service to sync{left}")
                 is_absent = status is None or status.client is ClientState.NONE
                 is_stalled = self._clock.monotonic() - progress_at > _STALL_S
-                if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, stays)):
-                    raise self._did_not_start(stays)
+                if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, manager)):
+                    raise self._did_not_start(manager)
                 if is_stalled:
                     raise self._stalled(status)
                 asyncio.run(asyncio.sleep(_POLL_S))
@@ -86,41 +86,41 @@ class ServiceCheck:
                 asyncio.run(asyncio.sleep(_PAUSE_S))
             self._may_pause_at = self._clock.monotonic() + _RESUME_S
 
-    def _has_synced(self, status: FolderStatus, stays: ServiceManager) -> bool:
+    def _has_synced(self, status: FolderStatus, manager: ServiceManager) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
-        note, client = status.note, status.client
-        if note.started_at < self._since:
+        stored, client = status.note, status.client
+        if stored.started_at < self._since:
             if (
                 client in {ClientState.WATCHING, ClientState.WAITING}
-                and stays is not ServiceManager.CRON
+                and manager is not ServiceManager.CRON
             ):
-                raise self._other_process(note, stays)
+                raise self._other_process(stored, manager)
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._note_before
-            if client is ClientState.NONE and note.exit_code and is_new:
-                raise self._failed(note.reason, status.exit_code, _to_restart(stays))
+            if client is ClientState.NONE and stored.exit_code and is_new:
+                raise self._failed(stored.reason, status.exit_code, _to_restart(manager))
             return False
         if client is ClientState.NONE:
-            raise self._failed(note.reason, status.exit_code, _to_restart(stays))
+            raise self._failed(stored.reason, status.exit_code, _to_restart(manager))
         if client is ClientState.WAITING:
-            waited_ms = self._clock.now_ms() - max(note.since, note.started_at)
+            waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
             if waited_ms >= _RETRY_S * 1000:
-                raise self._failed(note.reason, status.exit_code, _while_waiting(status, stays))
-        if client is ClientState.WATCHING and note.url != self._folder.remote.url:
-            raise self._other_process(note, stays)
+                raise self._failed(stored.reason, status.exit_code, _while_waiting(status, manager))
+        if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
+            raise self._other_process(stored, manager)
         return client is ClientState.WATCHING
 
     def _failed(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"
         return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
 
-    def _other_process(self, note: StatusRecord, stays: ServiceManager) -> CommandError:
-        reason = f"another aeorsync process watches it, through {note.url}"
-        return self._failed(reason, Exit.DATA_LOCKED, _to_replace(note, stays))
+    def _other_process(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
+        reason = f"another aeorsync process watches it, through {stored.url}"
+        return self._failed(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
-    def _did_not_start(self, stays: ServiceManager) -> CommandError:
-        reason = service.last_output(SYNC_SERVICE, stays, self._since) or "it did not start"
-        return self._failed(reason, Exit.FAILED, _to_restart(stays))
+    def _did_not_start(self, manager: ServiceManager) -> CommandError:
+        reason = service.last_output(SYNC_SERVICE, manager, self._since) or "it did not start"
+        return self._failed(reason, Exit.FAILED, _to_restart(manager))
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
@@ -132,25 +132,25 @@ class ServiceCheck:
         return self._failed(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
-def _progress_of(note: StatusRecord) -> tuple[int, int, int]:
-    return note.waiting, note.bytes_left, sum(late.done for late in note.late)
+def _progress_of(stored: StatusRecord) -> tuple[int, int, int]:
+    return stored.waiting, stored.bytes_left, sum(late.done for late in stored.late)
 
 
-def _to_restart(stays: ServiceManager) -> str:
-    restart = service.restart_command(SYNC_SERVICE, stays)
+def _to_restart(manager: ServiceManager) -> str:
+    restart = service.restart_command(SYNC_SERVICE, manager)
     return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
 
 
-def _to_replace(note: StatusRecord, stays: ServiceManager) -> str:
-    return f"Run `kill {note.pid}`, then `{service.restart_command(SYNC_SERVICE, stays)}`."
+def _to_replace(stored: StatusRecord, manager: ServiceManager) -> str:
+    return f"Run `kill {stored.pid}`, then `{service.restart_command(SYNC_SERVICE, manager)}`."
 
 
-def _while_waiting(status: FolderStatus, stays: ServiceManager) -> str:
+def _while_waiting(status: FolderStatus, manager: ServiceManager) -> str:
     advice = [status.advice]
     if service_environment.file_path().exists():
         advice.append(
             f"Its proxy and certificate variables are in {service_environment.file_path()}."
         )
-    if stays is ServiceManager.CRON:
-        advice.append(f"If it still uses old settings: {_to_replace(status.note, stays)}")
+    if manager is ServiceManager.CRON:
+        advice.append(f"If it still uses old settings: {_to_replace(status.note, manager)}")
     return " ".join(advice)
