@@ -78,52 +78,52 @@ class BatchTransfer:
         root: SafeRoot,
         scope: RemoteScope,
         report: TransferReport,
-        shown: ProgressBar,
+        progress: ProgressBar,
     ) -> None:
         """Prepare for one call of `execute_plan`; the caller closes ``root``."""
         self._client = client
         self._root = root
         self._scope = scope
         self._report = report
-        self._shown = shown
+        self._shown = progress
         self._clock = SystemClock()
         self._folders: set[str] = set()
         self._done = self._steps = 0
         self._traffic = TransferManager(self._clock)
 
-    async def execute_plan(self, act: Act, planner: Planner) -> None:
+    async def execute_plan(self, execute: Act, planner: Planner) -> None:
         """Carry out the whole plan; files that cannot be transferred are listed in the report.
 
         Raises:
             AeorError: The server could not be reached for too long, or refuses the key.
             CommandError: The disk failed.
         """
-        traffic, stats = self._traffic, PassStats()
+        transfers, stats = self._traffic, PassStats()
         server = _server(self._client, self._scope)
         with Ledger(NO_FILE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
-                self._root, ledger, server, self._scope, self._handle_event, now, traffic, stats
+                self._root, ledger, server, self._scope, self._handle_event, now, transfers, stats
             )
             try:
-                async with ProgressMeter(traffic, self._handle_event).running():
-                    left = await self._carry(work, act, planner)
+                async with ProgressMeter(transfers, self._handle_event).running():
+                    left = await self._carry(work, execute, planner)
             except DiskError as error:
                 raise CommandError(error.message, Exit.FAILED) from error
             finally:
-                await traffic.close()
+                await transfers.close()
                 await bridge.run(self._delete_partial_files, ledger)
         problems = {problem.path: problem.message for problem in stats.problems.values()}
         problems |= dict.fromkeys(
             left, "it keeps changing; try again when it is no longer being written"
         )
         self._report.problems += [
-            (self._scope.absolute(path), why) for path, why in sorted(problems.items())
+            (self._scope.absolute(path), reason) for path, reason in sorted(problems.items())
         ]
 
-    async def _carry(self, work: PassContext, act: Act, planner: Planner) -> set[str]:
+    async def _carry(self, work: PassContext, execute: Act, planner: Planner) -> set[str]:
         """Execute the plan until only files that keep changing are left, and return those."""
-        stats, traffic, patience = work.stats, work.transfers, _RetryTimer(self._clock)
+        stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
         self._shown.expect(_size(plan))
         arrived = frozenset[str]()
@@ -132,24 +132,24 @@ class BatchTransfer:
             self._folders |= _folders(plan)
             work.remaining = RemainingWork()
             try:
-                await act(work, plan)
+                await execute(work, plan)
             except DiskError:
                 raise
             except UnavailableError as error:
-                await patience.rest(self._client, error, self._steps)
+                await retry_timer.rest(self._client, error, self._steps)
                 left = _paths(plan) - stats.synced_paths
             else:
-                traffic.discard_finished(arrived)
+                transfers.discard_finished(arrived)
                 again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
                 await asyncio.sleep(_PAUSE_S * max((tries[path] for path in left), default=0))
-            if not left and traffic.is_idle:
-                return {path for path, often in tries.items() if often >= MAX_TRIES}
+            if not left and transfers.is_idle:
+                return {path for path, attempts in tries.items() if attempts >= MAX_TRIES}
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
-                await traffic.wait_for_finished()
-            arrived = traffic.pop_finished()
+                await transfers.wait_for_finished()
+            arrived = transfers.pop_finished()
             plan = await bridge.run(planner, left | arrived)
 
     def _delete_partial_files(self, ledger: Ledger) -> None:
@@ -184,16 +184,16 @@ def _server(client: BaseClient, scope: RemoteScope) -> Server:
 
 
 def _paths(plan: Plan) -> set[str]:
-    return {give.path for give in plan.uploads} | {take.path for take in plan.downloads}
+    return {upload.path for upload in plan.uploads} | {download.path for download in plan.downloads}
 
 
 def _folders(plan: Plan) -> set[str]:
-    gives = {give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY}
-    return gives | {take.path for take in plan.downloads if take.remote.kind == Kind.DIRECTORY}
+    uploads = {upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY}
+    return uploads | {download.path for download in plan.downloads if download.remote.kind == Kind.DIRECTORY}
 
 
 def _size(plan: Plan) -> int:
-    return plan.upload_bytes(()) + sum(take.remote.size for take in plan.downloads)
+    return plan.upload_bytes(()) + sum(download.remote.size for download in plan.downloads)
 
 
 async def list_remote_folder(client: BaseClient, scope: RemoteScope) -> dict[str, RemoteState]:
