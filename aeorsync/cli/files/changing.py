@@ -79,11 +79,11 @@ def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
     async def make(client: "BaseClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
 
-    made = run_on_paths(
+    created = run_on_paths(
         [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.WRITE
     )
     if caller.as_json:
-        say_json({"items": made})
+        say_json({"items": created})
     warn_if_local_copy_is_stale(wanted)
 
 
@@ -109,18 +109,18 @@ def mv(
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
         into = await _is_into(client, sources, to)
-        goals = [join(to.path, name(source.path)) if into else to.path for source in sources]
+        targets = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
-            await _require_files(client, goals)
-        for source, goal in zip(sources, goals, strict=True):
+            await _require_files(client, targets)
+        for source, target in zip(sources, targets, strict=True):
             if await whole_folders.is_private_root(client, source.path):
-                links = await whole_folders.move(client, source.path, goal)
+                links = await whole_folders.move(client, source.path, target)
             else:
                 await whole_folders.require_none_split(client, source.path, "moved")
                 with _naming_replace(replace):
-                    links = await client.move(source.path, goal, replace=replace)
-            told: dict[str, str | int] = {"public_links": links} if links else {}
-            moved.append({"from": source.path, "to": goal, **told})
+                    links = await client.move(source.path, target, replace=replace)
+            link_fields: dict[str, str | int] = {"public_links": links} if links else {}
+            moved.append({"from": source.path, "to": target, **link_fields})
             finished.append(source.path)
 
     with report_progress_on_error("moved") as finished:
@@ -134,16 +134,16 @@ def mv(
         say(f"{count(links, 'public link')} updated")
 
 
-async def _require_files(client: "BaseClient", goals: Sequence[str]) -> None:
+async def _require_files(client: "BaseClient", targets: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
-    if len(set(goals)) < len(goals):
+    if len(set(targets)) < len(targets):
         raise CommandError("two sources have the same name; nothing was moved", Exit.USAGE)
-    for goal in goals:
-        await whole_folders.refuse_marker_overwrite(client, goal)
-        if await is_folder(client, goal):
-            raise CommandError(f"{join_printable([goal])} is a folder; nothing was moved")
+    for target in targets:
+        await whole_folders.refuse_marker_overwrite(client, target)
+        if await is_folder(client, target):
+            raise CommandError(f"{join_printable([target])} is a folder; nothing was moved")
 
 
 @commands.command("cp", epilog=CP_EPILOG)
@@ -195,10 +195,10 @@ def cp(
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
-        is_there = run_on_paths(
+        any_exists = run_on_paths(
             sources, lambda client: _are_there(client, sources), PrivateCheck.PARENTS
         )
-        code = Exit.FAILED if is_there else Exit.NOT_FOUND
+        code = Exit.FAILED if any_exists else Exit.NOT_FOUND
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_reported=True)
 
 
@@ -218,11 +218,11 @@ def ln(
 ) -> None:
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
-    made = run_on_paths(
+    created = run_on_paths(
         [where], lambda client: client.link(where.path, target), PrivateCheck.WRITE
     )
     if caller.as_json:
-        say_json({"path": made.path, "target": target, "etag": made.etag})
+        say_json({"path": created.path, "target": target, "etag": created.etag})
     warn_if_local_copy_is_stale([where])
 
 
@@ -246,15 +246,15 @@ def rm(
         shown = join_printable(one.path for one in wanted)
         confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", is_agreed=yes)
 
-    with report_progress_on_error("deleted") as gone:
+    with report_progress_on_error("deleted") as deleted:
         failed = run_on_paths(
             wanted,
-            lambda client: _delete(client, wanted, fork, gone, recursive=recursive),
+            lambda client: _delete(client, wanted, fork, deleted, recursive=recursive),
             PrivateCheck.PARENTS,
         )
     if caller.as_json:
-        say_json({"deleted": gone, "errors": failed})
-    warn_if_local_copy_is_stale([one for one in wanted if fork is None and one.path in gone])
+        say_json({"deleted": deleted, "errors": failed})
+    warn_if_local_copy_is_stale([one for one in wanted if fork is None and one.path in deleted])
     if failed:
         text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"
         raise CommandError(text, is_reported=True)
@@ -264,11 +264,11 @@ async def _delete(
     client: "BaseClient",
     wanted: Sequence[ServerPath],
     fork: str | None,
-    gone: list[str],
+    deleted: list[str],
     *,
     recursive: bool,
 ) -> list[str]:
-    """Delete each path and add it to ``gone``; return why others were not deleted."""
+    """Delete each path and add it to ``deleted``; return why others were not deleted."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     failed: list[str] = []
@@ -289,7 +289,7 @@ async def _delete(
             text = error_text(error)
             failed.append(text if one.path in text else f"{one.path}: {text}")
         else:
-            gone.append(one.path)
+            deleted.append(one.path)
     return failed
 
 
