@@ -114,7 +114,7 @@ def trigger(
         return await client.trigger(direction=way, force=force)
 
     report = run_with_client(caller.node, ask)
-    caller.show(report, lambda answer: [cycles_table(answer, direction)])
+    caller.show(report, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(report, direction):
         raise CommandError(text, is_reported=True)
 
@@ -135,7 +135,7 @@ def event_lines(event: "Event") -> list[Text]:
     head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
     entries = event.payload.get("entries")
     if not isinstance(entries, list):
-        facts = join_printable(f"{word} {value}" for word, value in event.payload.items())
-        return [Text.assemble(head, printable(event.kind), (f"  {facts}", "dim"))]
+        details = join_printable(f"{word} {value}" for word, value in event.payload.items())
+        return [Text.assemble(head, printable(event.kind), (f"  {details}", "dim"))]
     paths = (entry.get("path", "?") if isinstance(entry, dict) else "?" for entry in entries)
     return [Text.assemble(head, printable(str(path))) for path in paths]
