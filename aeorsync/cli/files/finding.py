@@ -104,20 +104,20 @@ def find(  # noqa: PLR0913  # one parameter per flag
         None if newer is None else parse_moment(newer, "--newer"),
         None if older is None else parse_moment(older, "--older") - 1,
     )
-    asked: dict[str, Any] = {"glob": glob, "type": kind}
+    filters: dict[str, Any] = {"glob": glob, "type": kind}
     ranges = {"size": sizes, "mtime": times}
-    asked |= {fact: among for fact, among in ranges.items() if among != (None, None)}
+    filters |= {field: bounds for field, bounds in ranges.items() if bounds != (None, None)}
     if watch:
         others: dict[str, object] = {"--sort": sort != "name", "--reverse": reverse}
         others |= {"--limit": limit, "--long": long, "--snapshot": snapshot, "--fork": fork}
         reject_incompatible_flags("aeorsync find --watch", others)
-        _watch(where, asked, as_json=caller.as_json)
+        _watch(where, filters, as_json=caller.as_json)
         return
 
     async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
         found = client.query(
             where.path,
-            **asked,
+            **filters,
             sort=parse_sort_field(sort),  # type: ignore[arg-type]  # one of the words
             descending=reverse,
             limit=None if limit is None else limit + 1,
@@ -134,12 +134,12 @@ def find(  # noqa: PLR0913  # one parameter per flag
     require_genuine(entries)
 
 
-def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
+def _watch(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None:
     """Show what matches, and then each change, until Ctrl-C."""
 
     async def listen(client: "BaseClient") -> None:
         is_ready = False
-        async for change in client.watch(where.path, **asked):
+        async for change in client.watch(where.path, **filters):
             if as_json:
                 from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
