@@ -139,28 +139,28 @@ class _Downloader:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
             self._leave_forged(scope, found)
-        places = then.places if then else {}
+        sources = then.places if then else {}
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
             self._report.note_beside(own, str(to))
         async with open_root(to, await bridge.run(create_target_folder, to, path), client) as root:
-            landing = await bridge.run(
+            target_folder = await bridge.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
             )
 
             def plan(only: Collection[str] | None) -> Plan:
-                found = landing.plan(only)
-                self._shown.expect(0 if only else sum(landing.alone.values()))
+                found = target_folder.plan(only)
+                self._shown.expect(0 if only else sum(target_folder.alone.values()))
                 return found
 
-            carrier = BatchTransfer(client, root, scope, self._report, self._shown)
-            await carrier.execute_plan(partial(pull, clock=SystemClock()), plan)
+            batch = BatchTransfer(client, root, scope, self._report, self._shown)
+            await batch.execute_plan(partial(pull, clock=SystemClock()), plan)
             jobs: list[Job] = []
-            for inside in landing.alone:
+            for inside in target_folder.alone:
                 path = scope.absolute(inside)
-                place, version = places.get(path, (path, self._state.version))
+                location, version = sources.get(path, (path, self._state.version))
                 state = replace(self._state, version=version)
-                jobs.append((path, partial(self._inner, client, root, place, state, inside, to)))
+                jobs.append((path, partial(self._inner, client, root, location, state, inside, to)))
             await run_jobs(jobs, self._report, alone=False)
 
     def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
@@ -168,9 +168,9 @@ class _Downloader:
         from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
 
         for inside, state in list(found.items()):
-            if flaw := Marked.parse(state.version).flaw:
+            if problem := Marked.parse(state.version).flaw:
                 del found[inside]
-                self._report.note_forged(scope.absolute(inside), f"forged: {flaw}")
+                self._report.note_forged(scope.absolute(inside), f"forged: {problem}")
 
     async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
@@ -212,8 +212,8 @@ class _Downloader:
         """Fetch one file of a folder."""
         with root.open_directory(parent(inside)) as folder:
             # This path names the open folder itself, so no symlink above it is followed again.
-            place = Path(f"/proc/self/fd/{folder.handle}", name(inside))
-            await self._get(client, path, state, place, to / inside)
+            location = Path(f"/proc/self/fd/{folder.handle}", name(inside))
+            await self._get(client, path, state, location, to / inside)
 
     async def _named(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
@@ -227,9 +227,9 @@ class _Downloader:
         self, client: BaseClient, path: str, state: State, to: Path, shown: Path
     ) -> None:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
-        tell = self._shown.told(path)
+        on_progress = self._shown.told(path)
         try:
-            got = await client.get(path, to, overwrite=self._force, progress=tell, **asdict(state))
+            got = await client.get(path, to, overwrite=self._force, progress=on_progress, **asdict(state))
         except ConflictError as error:
             hint = "" if self._force else " (--force replaces files)"
             raise ConflictError(f"{shown} exists; it was left alone{hint}") from error
