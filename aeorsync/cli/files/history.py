@@ -239,19 +239,19 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
 
 def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
-    became = "current" if one.end is None else one.end
-    became += (
+    status = "current" if one.end is None else one.end
+    status += (
         f" {format_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
     )
-    became += ", in conflict" if one.conflict and one.end is None else ""
-    became += ", forged" if one.kind == "forged" else ""
+    status += ", in conflict" if one.conflict and one.end is None else ""
+    status += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"
     more = 0 if before is None else one.size - before.size
     change = f"{'-' if more < 0 else '+'}{size(abs(more))}" if is_file and before else ""
     author = one.author
     return (
         format_moment(one.written_at),
-        Text(became, _COLOURS.get(one.end, "")),
+        Text(status, _COLOURS.get(one.end, "")),
         size(one.size) if is_file else "",
         change,
         "" if author is None else author_name(author.username, author.label, author.key_id),
