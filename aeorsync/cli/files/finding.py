@@ -130,7 +130,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
-        say_entries(entries, whole=True, long=long)
+        say_entries(entries, full_path=True, long=long)
     require_genuine(entries)
 
 
@@ -160,7 +160,7 @@ def _watch(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None
 
 
 def _format_change(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
-    shown = entry_name(entry, whole=True)
+    shown = entry_name(entry, full_path=True)
     if not is_new:
         return shown
     sign, colour = _SIGNS[change.kind]

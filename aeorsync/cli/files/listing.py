@@ -141,7 +141,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         if caller.as_json:
             say_entries_json(where, shown, is_more=False)
         else:
-            say_entries(shown, whole=recursive, long=long)
+            say_entries(shown, full_path=recursive, long=long)
         require_genuine(shown)
         _require_complete(past)
         return
@@ -168,7 +168,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
-        say_entries(entries, whole=recursive, long=long)
+        say_entries(entries, full_path=recursive, long=long)
     require_genuine(entries)
 
 
@@ -222,12 +222,12 @@ def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: 
     say_json({"path": where.path, "items": items, "more": is_more})
 
 
-def say_entries(entries: "Sequence[Entry]", *, whole: bool, long: bool) -> None:
+def say_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) -> None:
     """Print entries by name or full path. ``long`` adds sizes and times."""
     if long:
-        say(*entry_rows(entries, whole=whole))
+        say(*entry_rows(entries, full_path=full_path))
     else:
-        say(*(entry_name(entry, whole=whole) for entry in entries))
+        say(*(entry_name(entry, full_path=full_path) for entry in entries))
 
 
 @commands.command("tree", epilog=TREE_EPILOG)
@@ -276,7 +276,7 @@ def stat(
     if caller.as_json:
         say_json(entry_json(entry))
         return
-    facts = [
+    fields = [
         ("path", printable(entry.path)),
         ("kind", entry.kind + (", executable" if entry.executable else "")),
         ("target", printable(entry.target or "")),
@@ -291,9 +291,9 @@ def stat(
         ("blake3", printable(entry.content_hash or "")),
         ("conflict", "has other versions: aeorsync conflicts show" if entry.conflict else ""),
     ]
-    for word, fact in facts:
-        if fact:
-            say(Text.assemble((f"{word:>9}  ", "dim"), fact))
+    for word, value in fields:
+        if value:
+            say(Text.assemble((f"{word:>9}  ", "dim"), value))
 
 
 async def first_entries(
@@ -351,22 +351,22 @@ def entry_json(entry: "Entry") -> dict[str, object]:
     return {**to_json(entry), "kind": entry.kind}
 
 
-def entry_rows(entries: "Sequence[Entry]", *, whole: bool) -> list[Text]:
-    """Return a line for each entry, with its ``whole`` path or only its name."""
+def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
+    """Return a line for each entry, with its ``full_path`` path or only its name."""
     rows = (
         (
             size(entry.size) if entry.kind == "file" else "-",
             format_time(entry.mtime or entry.updated_at),
-            entry_name(entry, whole=whole),
+            entry_name(entry, full_path=full_path),
         )
         for entry in entries
     )
     return aligned_lines(("SIZE", "MODIFIED", "NAME"), rows)
 
 
-def entry_name(entry: "Entry", *, whole: bool) -> Text:
+def entry_name(entry: "Entry", *, full_path: bool) -> Text:
     """Return an entry's name or full path, with its link target and conflict status."""
-    shown = name(entry.path if whole else entry.name, entry.kind, is_executable=entry.executable)
+    shown = name(entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable)
     if entry.is_folder:
         shown.append("/")
     if entry.target is not None:
@@ -384,9 +384,9 @@ def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[Rend
     for entry in entries:
         above = folders.get(entry.path.rpartition("/")[0])
         if above is not None:
-            made = above.add(entry_name(entry, whole=False))
+            branch = above.add(entry_name(entry, full_path=False))
             if entry.is_folder:
-                folders[entry.path] = made
+                folders[entry.path] = branch
     files = [entry for entry in entries if entry.kind == "file"]
     total = sum(entry.size for entry in files)
     below = count(len(entries) - len(files), "folder or link", "folders and links")
