@@ -87,9 +87,9 @@ class PastFolder:
             elif change.kind == "directory":
                 found[inside] = RemoteState(Kind.DIRECTORY)
             else:
-                place = change.was_at or path, change.version
-                found[inside] = state_of(await client.stat(place[0], version=place[1]))
-                self.places[path] = place
+                source = change.was_at or path, change.version
+                found[inside] = state_of(await client.stat(source[0], version=source[1]))
+                self.places[path] = source
 
 
 async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None:
