@@ -103,11 +103,11 @@ def purge(
     if path is None:
         raise CommandError("specify a path to purge, or --status", Exit.USAGE)
     where = resolve_path(path, caller)
-    there, is_root = _resolve_stored_path(where)
-    is_inside = there != where.path
+    stored_path, is_root = _resolve_stored_path(where)
+    is_inside = stored_path != where.path
     if old_versions and is_root:
-        there, is_root, is_inside = there + SUFFIX, False, True
-    found = preview(where, there, old_versions=old_versions)
+        stored_path, is_root, is_inside = stored_path + SUFFIX, False, True
+    found = preview(where, stored_path, old_versions=old_versions)
     if not caller.as_json:
         say(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
@@ -120,11 +120,11 @@ def purge(
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
         run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.PARENTS)
-        before, found = found, preview(where, there)
-        if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
+        before, found = found, preview(where, stored_path)
+        if not yes and any(found[field] > before[field] for field in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
-    done = start(where.node, there, None if yes else found["seen"], old_versions=old_versions)
+    done = start(where.node, stored_path, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
 
@@ -150,12 +150,12 @@ def _show_status(path: str | None, caller: RequestOptions) -> None:
     where = None if path is None else resolve_path(path, caller)
     reply = send_request(caller.node if where is None else where.node, "GET", PURGES)
     if where is not None:
-        there, is_root = _resolve_stored_path(where)
-        own = {there, there + SUFFIX} if is_root else {there}
+        stored_path, is_root = _resolve_stored_path(where)
+        own = {stored_path, stored_path + SUFFIX} if is_root else {stored_path}
         reply["items"] = [
             {**one, "path": where.path} if one["path"] in own else one
             for one in reply["items"]
-            if one["path"] in own or _overlap(one["path"], there)
+            if one["path"] in own or _overlap(one["path"], stored_path)
         ]
     caller.show(reply, _draw_all)
     if any(map(_unfinished_nodes, reply["items"])):
@@ -206,15 +206,15 @@ def _was_root(where: ServerPath) -> bool:
     )
 
 
-def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> JsonResponse:
+def preview(where: ServerPath, stored_path: str, *, old_versions: bool = False) -> JsonResponse:
     """Return a preview of what a purge would remove."""
-    request = {"path": there, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
+    request = {"path": stored_path, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:
         found = send_request(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
             raise CommandError(_TOO_OLD.format(where.node.url)) from error
-        raise CommandError(error.message.replace(there, where.path), error.exit_code) from error
+        raise CommandError(error.message.replace(stored_path, where.path), error.exit_code) from error
     return {**found, "path": where.path}
 
 
