@@ -70,8 +70,8 @@ def put(  # one parameter per flag
             text = f"{named[source.name]} and {source} have the same name; nothing was stored"
             raise CommandError(text, Exit.USAGE)
     report = TransferReport()
-    with progress_bar(is_quiet=is_quiet) as shown:
-        run = _Uploader(options, report, shown)
+    with progress_bar(is_quiet=is_quiet) as progress:
+        run = _Uploader(options, report, progress)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
         run_on_paths(
             [replace(to, is_folder=is_into)],
@@ -85,10 +85,10 @@ def put(  # one parameter per flag
 class _Uploader:
     """Carries out one ``aeorsync put``."""
 
-    def __init__(self, options: WriteOptions, report: TransferReport, shown: ProgressBar) -> None:
+    def __init__(self, options: WriteOptions, report: TransferReport, progress: ProgressBar) -> None:
         self._wish = options
         self._report = report
-        self._shown = shown
+        self._shown = progress
 
     async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Upload each source to its destination on the server."""
@@ -107,11 +107,11 @@ class _Uploader:
             await self._folder(client, sources[0], to.path)
         else:
             is_into = to.is_folder or kind == "directory"
-            goal = _destination_path(to.path, sources[0]) if is_into else to.path
-            if is_into and not private and await PrivateRootFinder(client).is_root(goal):
-                raise ConflictError(f"{goal}: {_PRIVATE}")
+            target = _destination_path(to.path, sources[0]) if is_into else to.path
+            if is_into and not private and await PrivateRootFinder(client).is_root(target):
+                raise ConflictError(f"{target}: {_PRIVATE}")
             await run_jobs(
-                [self._make_upload_job(client, sources[0], goal)], self._report, alone=True
+                [self._make_upload_job(client, sources[0], target)], self._report, alone=True
             )
 
     async def _kind(self, client: BaseClient, path: str) -> str | None:
@@ -147,11 +147,11 @@ class _Uploader:
             ):
                 self._report.problems.append((_destination_path(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
-                goal = _destination_path(path, source)
-                if not as_private(client) and goal in await unshown_roots(client, path):
-                    self._report.problems.append((goal, _UNSHOWN))
+                target = _destination_path(path, source)
+                if not as_private(client) and target in await unshown_roots(client, path):
+                    self._report.problems.append((target, _UNSHOWN))
                 else:
-                    await self._folder(client, source, goal)
+                    await self._folder(client, source, target)
             else:
                 # A pipe that the user names is read like a file.
                 jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
@@ -164,61 +164,61 @@ class _Uploader:
     # Many files
 
     async def _folder(self, client: BaseClient, source: Path, path: str) -> None:
-        load = await bridge.run(SourceFolder, source, path, self._wish)
-        if not (load.gives or load.problems or self._wish.fork):
+        contents = await bridge.run(SourceFolder, source, path, self._wish)
+        if not (contents.gives or contents.problems or self._wish.fork):
             await client.mkdir(path)
         beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
-        is_its = any(give.path == own for give in load.gives)
+        is_its = any(upload.path == own for upload in contents.gives)
         if not is_its and await self._kind(client, beside) == "directory":
             self._report.note_beside(own, path)
-        await self._load(client, load)
+        await self._load(client, contents)
 
-    async def _load(self, client: BaseClient, load: SourceFolder) -> None:
+    async def _load(self, client: BaseClient, contents: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
         if not as_private(client):
-            await self._leave_private(client, load)
+            await self._leave_private(client, contents)
         if self._wish.fork is not None:
             # A batch can only be committed to the present state, not to a fork.
             jobs = []
-            for give in load.gives:
-                path = load.scope.absolute(give.path)
-                if give.fingerprint.kind is Kind.FILE:
-                    jobs.append(self._make_upload_job(client, load.folder / give.path, path))
-                elif give.fingerprint.kind is Kind.SYMLINK:
-                    load.problems[path] = (
+            for upload in contents.gives:
+                path = contents.scope.absolute(upload.path)
+                if upload.fingerprint.kind is Kind.FILE:
+                    jobs.append(self._make_upload_job(client, contents.folder / upload.path, path))
+                elif upload.fingerprint.kind is Kind.SYMLINK:
+                    contents.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
             await run_jobs(jobs, self._report, alone=False)
-        elif load.gives:
+        elif contents.gives:
             if self._wish.base is not None:
-                load.taken = await self._taken(client, load)
-            async with open_root(load.folder, _UNUSED_TAG, client) as root:
-                carrier = BatchTransfer(client, root, load.scope, self._report, self._shown)
-                await carrier.execute_plan(push, load.plan)
-        self._report.problems += load.problems.items()
+                contents.taken = await self._taken(client, contents)
+            async with open_root(contents.folder, _UNUSED_TAG, client) as root:
+                batch = BatchTransfer(client, root, contents.scope, self._report, self._shown)
+                await batch.execute_plan(push, contents.plan)
+        self._report.problems += contents.problems.items()
 
-    async def _leave_private(self, client: BaseClient, load: SourceFolder) -> None:
+    async def _leave_private(self, client: BaseClient, contents: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""
-        absolute, roots = load.scope.absolute, PrivateRootFinder(client)
-        has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in load.gives)
-        if len(load.gives) > _FEW or has_folders:
+        absolute, roots = contents.scope.absolute, PrivateRootFinder(client)
+        has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in contents.gives)
+        if len(contents.gives) > _FEW or has_folders:
             found = await find_roots_below(client, absolute(""))
         else:
-            paths = [absolute(one.path) for one in load.gives]
+            paths = [absolute(one.path) for one in contents.gives]
             found = [path for path in paths if await roots.is_marker(path)]
         for root in found:
-            load.leave_out(load.scope.relative(root) or "", _PRIVATE)
+            contents.leave_out(contents.scope.relative(root) or "", _PRIVATE)
         if has_folders:
             for root in await unshown_roots(client, absolute("")):
-                load.leave_out(load.scope.relative(root) or "", _UNSHOWN)
+                contents.leave_out(contents.scope.relative(root) or "", _UNSHOWN)
 
-    async def _taken(self, client: BaseClient, load: SourceFolder) -> Container[str]:
+    async def _taken(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
-        if len(load.gives) > _FEW:
-            return await list_remote_folder(client, load.scope)
-        absolute = load.scope.absolute
-        return {give.path for give in load.gives if await client.exists(absolute(give.path))}
+        if len(contents.gives) > _FEW:
+            return await list_remote_folder(client, contents.scope)
+        absolute = contents.scope.absolute
+        return {upload.path for upload in contents.gives if await client.exists(absolute(upload.path))}
 
     # One file
 
