@@ -60,19 +60,19 @@ class RestoreFailures:
         """Add the paths at which the disk differs from the server."""
         if any(path in self.on_server and folder.has(path) for path in different):
             self.advice += _ONLY_COPY
-        own = {path: why for path, why in different.items() if path not in self.on_server}
-        self.on_disk |= {str(folder.on_disk(path)): why for path, why in own.items()}
+        own = {path: reason for path, reason in different.items() if path not in self.on_server}
+        self.on_disk |= {str(folder.on_disk(path)): reason for path, reason in own.items()}
         if own:
             self.advice += _disk_advice(folder)
 
     def lines(self, verb: str = "not restored") -> Iterator[Text]:
         """Yield every path, grouped by reason."""
-        for place, reasons in (("", self.on_server), (" on this disk", self.on_disk)):
+        for location, reasons in (("", self.on_server), (" on this disk", self.on_disk)):
             groups: dict[str, list[str]] = {}
-            for path, why in sorted(reasons.items()):
-                groups.setdefault(why, []).append(path)
-            for why, paths in groups.items():
-                heading = f"{count(len(paths), 'path')} {verb}{place}: {printable(why)}"
+            for path, reason in sorted(reasons.items()):
+                groups.setdefault(reason, []).append(path)
+            for reason, paths in groups.items():
+                heading = f"{count(len(paths), 'path')} {verb}{location}: {printable(reason)}"
                 yield Text(heading, "yellow")
                 yield from (Text(f"    {printable(path)}") for path in paths)
         yield from skipped_private_lines(self.private)
@@ -83,9 +83,9 @@ class RestoreFailures:
     def as_json(self) -> dict[str, object]:
         """Return the fields that ``--json`` prints about it."""
         rows = [
-            {"path": path, "side": side, "reason": why}
+            {"path": path, "side": side, "reason": reason}
             for side, reasons in (("remote", self.on_server), ("local", self.on_disk))
-            for path, why in sorted(reasons.items())
+            for path, reason in sorted(reasons.items())
         ]
         return {"complete": not self, "not_restored": rows}
 
