@@ -80,37 +80,37 @@ class RestoreTarget:
                 self.before = self.folder.compare()
             self.folder.save(self.changes_in(unversioned))
 
-    def apply(self, shortfall: RestoreFailures, undo: Sequence[Text]) -> None:
+    def apply(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:
         """Make the disk match the server, and add the remaining differences to ``failures``.
 
         If that fails or is interrupted, the lines in ``undo`` are printed before the error.
         """
         if self.folder is not None:
             try:
-                self._count(self.folder.apply(shortfall.on_server))
-                shortfall.add_from_disk(self.folder, self.folder.check())
+                self._count(self.folder.apply(failures.on_server))
+                failures.add_from_disk(self.folder, self.folder.check())
             except CommandError:
                 text = "The server was restored, but not this disk: run this command again."
                 say(Text(text), *undo, err=True)
                 raise
-        self.add_unusable(shortfall)
+        self.add_unusable(failures)
 
-    def refill(self, shortfall: RestoreFailures) -> None:
+    def refill(self, failures: RestoreFailures) -> None:
         """Download the files that are missing on the disk, and add the rest to ``failures``."""
         if self.folder is not None:
-            self._count(self.folder.refill(shortfall.on_server))
+            self._count(self.folder.refill(failures.on_server))
             relevant = {
-                path: why
-                for path, why in self.folder.check().items()
-                if path in shortfall.on_server or not self.folder.has(path)
+                path: reason
+                for path, reason in self.folder.check().items()
+                if path in failures.on_server or not self.folder.has(path)
             }
-            shortfall.add_from_disk(self.folder, relevant)
-        self.add_unusable(shortfall)
+            failures.add_from_disk(self.folder, relevant)
+        self.add_unusable(failures)
 
-    def add_unusable(self, shortfall: RestoreFailures) -> None:
+    def add_unusable(self, failures: RestoreFailures) -> None:
         """Add the local path to ``failures`` if nothing can be restored on the disk."""
         if self._unusable is not None:
-            shortfall.on_disk[str(self.where.local)] = self._unusable
+            failures.on_disk[str(self.where.local)] = self._unusable
 
     def other_copies_lines(self, *options: str) -> Iterator[Text]:
         """Yield how to restore the synced folders on this disk that the command has left out."""
