@@ -67,17 +67,17 @@ def restore_to_time(
             done, after = run_on_paths(
                 [where], lambda client: _restore(client, where.path, moment), PrivateCheck.MARKER
             )
-        shortfall = _collect_failures(after)
+        failures = _collect_failures(after)
         undo = _undo_lines(where, done)
-        target.apply(shortfall, undo)
-    shortfall.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
+        target.apply(failures, undo)
+    failures.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
     if as_json:
-        facts = {"path": where.path, "dry_run": False, "changed_here": target.changed_here}
-        say_json({**to_json(done), **facts, **shortfall.as_json()})
+        fields = {"path": where.path, "dry_run": False, "changed_here": target.changed_here}
+        say_json({**to_json(done), **fields, **failures.as_json()})
     else:
-        say(_summary(target, moment, done, shortfall), *shortfall.lines(), *undo)
+        say(_summary(target, moment, done, failures), *failures.lines(), *undo)
         say(*target.other_copies_lines("--at", exact_time(moment)))
-    shortfall.require_none(where)
+    failures.require_none(where)
 
 
 async def _differences(client: BaseClient, path: str, moment: int) -> Restored:
@@ -133,33 +133,33 @@ def _collect_failures(plan: Restored) -> RestoreFailures:
 
 def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, RestoreFailures]:
     """Add what changes only on the disk to the server's plan; also return what will stay."""
-    shortfall, folder = _collect_failures(plan), target.folder
-    target.add_unusable(shortfall)
+    failures, folder = _collect_failures(plan), target.folder
+    target.add_unusable(failures)
     if folder is None:
-        return plan, shortfall
+        return plan, failures
     options, changes = folder.folder, {one.path: one for one in plan.changes}
-    here: dict[str, str] = {}
-    stays = dict.fromkeys(target.changes_in(plan.unversioned), _NO_VERSIONS)
-    for path in target.before.planned.keys() - stays.keys():
-        here[path] = "gone" if path in target.before.new else "older"
+    local_changes: dict[str, str] = {}
+    unrestorable = dict.fromkeys(target.changes_in(plan.unversioned), _NO_VERSIONS)
+    for path in target.before.planned.keys() - unrestorable.keys():
+        local_changes[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
         if problem.why is ProblemReason.LOCAL_CHANGE and not folder.has(path):
-            here[path] = "back"
+            local_changes[path] = "back"
         elif problem.why is not ProblemReason.REMOTE_CHANGE or path not in changes:
-            stays[path] = problem.message
-    for copy in here.keys() & target.before.copies.keys():  # it counts for its file
-        del here[copy]
-        here.setdefault(target.before.copies[copy], "older")
-    for path in here.keys() - changes.keys() - shortfall.on_server.keys():
-        changes[path] = MomentChange(path=path, change=here[path] if folder.has(path) else "back")
+            unrestorable[path] = problem.message
+    for copy in local_changes.keys() & target.before.copies.keys():  # it counts for its file
+        del local_changes[copy]
+        local_changes.setdefault(target.before.copies[copy], "older")
+    for path in local_changes.keys() - changes.keys() - failures.on_server.keys():
+        changes[path] = MomentChange(path=path, change=local_changes[path] if folder.has(path) else "back")
     for path, one in changes.items():
         if options.direction is Direction.PUSH:
-            stays[path] = "this folder is upload-only"
+            unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.has(path):
-            stays[path] = "this folder does not delete local files"
-    shortfall.add_from_disk(folder, stays | dict.fromkeys(here.keys() & plan.unknown, NOT_KEPT))
+            unrestorable[path] = "this folder does not delete local files"
+    failures.add_from_disk(folder, unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NOT_KEPT))
     listed = [changes[path] for path in sorted(changes, key=lambda path: path.split("/"))]
-    return replace(plan, changed=len(listed), changes=listed), shortfall
+    return replace(plan, changed=len(listed), changes=listed), failures
 
 
 def _preview_lines(
@@ -193,14 +193,14 @@ def _confirm_restore(
 
 
 def _summary(
-    target: RestoreTarget, moment: int, done: Restored, shortfall: RestoreFailures
+    target: RestoreTarget, moment: int, done: Restored, failures: RestoreFailures
 ) -> Text:
     where = target.where
     name, at = name_of(where), format_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"
     if target.folder is not None:
         changed += f" on the server, {target.changed_here:,} on this disk"
-    if shortfall:
+    if failures:
         return Text(f"{name} is not as it was {at}: {changed}")
     if not (done.changed or target.changed_here):
         return Text(f"{name} is as it was {at}")
