@@ -42,20 +42,20 @@ def restore_version(
     with target.locked():
         target.save()
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
-        shortfall = RestoreFailures(private=done.private)
+        failures = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
-        target.apply(shortfall, undo)
+        target.apply(failures, undo)
     if as_json:
         kept = [one.version for one in done.kept]
-        facts = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
+        fields = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
         private = {"private": done.private} if done.private else {}
-        here = {"changed_here": target.changed_here}
-        say_json({"path": where.path, **facts, **private, **here, **shortfall.as_json()})
+        local_fields = {"changed_here": target.changed_here}
+        say_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
-        say(_summary(target, done, shortfall), *shortfall.lines(), *undo)
+        say(_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
         say(*target.other_copies_lines(*source))
-    shortfall.require_none(where)
+    failures.require_none(where)
 
 
 async def _require_source(
@@ -71,11 +71,11 @@ async def _require_source(
             raise
 
 
-def _summary(target: RestoreTarget, done: Restored, shortfall: RestoreFailures) -> Text:
+def _summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
     name = name_of(target.where)
-    if not (done.changed or target.changed_here or shortfall):
+    if not (done.changed or target.changed_here or failures):
         return Text(f"{name} is as it was already")
-    state = "is not fully restored" if shortfall else "is back"
+    state = "is not fully restored" if failures else "is back"
     kept_as = (
         done.auto_snapshot and f"; the previous state is saved as snapshot {done.auto_snapshot}"
     )
