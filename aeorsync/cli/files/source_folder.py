@@ -26,34 +26,34 @@ class SourceFolder:
     """
 
     def __init__(
-        self, folder: Path, path: str, wish: WriteOptions, some: Sequence[str] | None = None
+        self, folder: Path, path: str, options: WriteOptions, only_names: Sequence[str] | None = None
     ) -> None:
         """Scan the folder, or only the entries in ``only_names``. Symlinks are not followed."""
         self.folder = folder
         self.scope = RemoteScope.from_path(path)
         self.taken: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
-        self._wish = wish
-        self._some = some
+        self._wish = options
+        self._some = only_names
         self._is_private = private_folder_test()
         self.gives = list(self._scan())
 
-    def leave_out(self, path: str, why: str) -> None:
+    def leave_out(self, path: str, reason: str) -> None:
         """Remove a path and its contents from the uploads."""
         rest = [one for one in self.gives if not f"{one.path}/".startswith(f"{path}/")]
         if len(rest) < len(self.gives):
             self.gives = rest
-            self._record_problem(path, why)
+            self._record_problem(path, reason)
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
-        gives = self.gives if only is None else [one for one in self._scan() if one.path in only]
+        uploads = self.gives if only is None else [one for one in self._scan() if one.path in only]
         plan = Plan()
-        for give in gives:
-            if give.path not in self.taken:
-                plan.uploads.append(give)
-            elif give.fingerprint.kind is not Kind.DIRECTORY:
-                self._record_problem(give.path, _THERE)
+        for upload in uploads:
+            if upload.path not in self.taken:
+                plan.uploads.append(upload)
+            elif upload.fingerprint.kind is not Kind.DIRECTORY:
+                self._record_problem(upload.path, _THERE)
         return plan
 
     def _scan(self) -> Iterator[Upload]:
@@ -69,39 +69,39 @@ class SourceFolder:
         except OSError as error:
             self._record_problem(path, f"it cannot be read here: {error.strerror}")
             return
-        for place in found:
-            if not temp_names.is_temp(place.name):
-                yield from self._entry(place, join(path, place.name))
+        for local_path in found:
+            if not temp_names.is_temp(local_path.name):
+                yield from self._entry(local_path, join(path, local_path.name))
 
-    def _entry(self, place: Path, path: str) -> Iterator[Upload]:
-        flaw = names.path_error(self.scope.absolute(path)[1:])
+    def _entry(self, local_path: Path, path: str) -> Iterator[Upload]:
+        problem = names.path_error(self.scope.absolute(path)[1:])
         try:
-            here = Fingerprint.from_stat(place.lstat())
-            target = str(place.readlink()) if here and here.kind is Kind.SYMLINK else ""
+            fingerprint = Fingerprint.from_stat(local_path.lstat())
+            target = str(local_path.readlink()) if fingerprint and fingerprint.kind is Kind.SYMLINK else ""
         except FileNotFoundError:
             return  # It was deleted meanwhile.
         except OSError as error:
-            flaw, here, target = f"it cannot be read here: {error.strerror}", None, ""
-        if here is None:
-            flaw = flaw or "it is a special file here; it was left out"
-        elif here.kind is Kind.SYMLINK:
-            flaw = flaw or names.link_target_error(target)
-        if here is None or flaw is not None:
-            self._record_problem(path, flaw or "")
+            problem, fingerprint, target = f"it cannot be read here: {error.strerror}", None, ""
+        if fingerprint is None:
+            problem = problem or "it is a special file here; it was left out"
+        elif fingerprint.kind is Kind.SYMLINK:
+            problem = problem or names.link_target_error(target)
+        if fingerprint is None or problem is not None:
+            self._record_problem(path, problem or "")
             return
         is_named = self._some is not None and "/" not in path
-        if here.kind is Kind.DIRECTORY and not is_named and self._is_private(place):
+        if fingerprint.kind is Kind.DIRECTORY and not is_named and self._is_private(local_path):
             self._record_problem(path, _PRIVATE)
             return
-        yield self._give(path, here, target)
-        if here.kind is Kind.DIRECTORY:
-            yield from self._inside(place, path)
+        yield self._give(path, fingerprint, target)
+        if fingerprint.kind is Kind.DIRECTORY:
+            yield from self._inside(local_path, path)
 
-    def _give(self, path: str, here: Fingerprint, target: str) -> Upload:
-        base, is_file = self._wish.base, here.kind is Kind.FILE
+    def _give(self, path: str, fingerprint: Fingerprint, target: str) -> Upload:
+        base, is_file = self._wish.base, fingerprint.kind is Kind.FILE
         return Upload(
             path,
-            here,
+            fingerprint,
             None,
             target,
             base,
@@ -111,5 +111,5 @@ class SourceFolder:
             media_type=self._wish.content_type if is_file else None,
         )
 
-    def _record_problem(self, path: str, why: str) -> None:
-        self.problems[self.scope.absolute(path)] = why
+    def _record_problem(self, path: str, reason: str) -> None:
+        self.problems[self.scope.absolute(path)] = reason
