@@ -75,9 +75,9 @@ class TargetFolder:
         self._root = root
         self._scope = scope
         self._flaws = {
-            path: flaw
+            path: problem
             for path, remote in found.items()
-            if (flaw := _unsafe_path_reason(path, remote))
+            if (problem := _unsafe_path_reason(path, remote))
         }
         self._found = {**_ancestor_folder_states(found.keys() - self._flaws.keys()), **found}
         self._report = report
@@ -89,7 +89,7 @@ class TargetFolder:
         """Return the downloads that are made in batches, for the paths in ``only`` or for all."""
         plan = Plan()
         self._inside.clear()
-        with ParentDirectoryCache(self._root) as held:
+        with ParentDirectoryCache(self._root) as parents:
             if only is None:
                 self._delete_stale_temp_files()
             for path in sorted(
@@ -100,51 +100,51 @@ class TargetFolder:
                     self._closed.add(path)
                     continue
                 try:
-                    take = self._take(held, path, remote)
+                    download = self._take(parents, path, remote)
                 except AeorError as error:
                     self._skip_with_problem(path, error.message)
                     continue
-                if take is None:
+                if download is None:
                     continue
                 # Without its version, neither its chunks nor its mode are known yet.
                 if remote.kind == Kind.FILE and (remote.size > LARGE or not remote.version):
                     self.alone[path] = remote.size
                 else:
-                    plan.downloads.append(take)
+                    plan.downloads.append(download)
         return plan
 
-    def _take(self, held: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
+    def _take(self, parents: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
         if path in self._flaws:
             self._skip_with_problem(path, f"{self._flaws[path]} It stays on the server.")
             return None
         folder, name = local.parent(path), local.name(path)
-        seen = held.open_parent(path).stat(name) if name in self._names_in(folder) else None
+        seen = parents.open_parent(path).stat(name) if name in self._names_in(folder) else None
         if seen is None:
             return Download(path, remote, None, None)
-        here = Fingerprint.from_stat(seen)
-        if here is not None and _is_same(held.open_parent(path), name, here, remote):
-            self._report.skipped += here.kind is not Kind.DIRECTORY
+        fingerprint = Fingerprint.from_stat(seen)
+        if fingerprint is not None and _is_same(parents.open_parent(path), name, fingerprint, remote):
+            self._report.skipped += fingerprint.kind is not Kind.DIRECTORY
             return None
-        obstacle = self._reason_not_to_replace(here, remote)
+        obstacle = self._reason_not_to_replace(fingerprint, remote)
         if obstacle is not None:
             self._skip_with_problem(path, obstacle)
             return None
-        return Download(path, remote, here, None)
+        return Download(path, remote, fingerprint, None)
 
-    def _reason_not_to_replace(self, here: Fingerprint | None, remote: RemoteState) -> str | None:
+    def _reason_not_to_replace(self, fingerprint: Fingerprint | None, remote: RemoteState) -> str | None:
         """Return why the local entry is not replaced; None when it may be."""
-        if here is None:
+        if fingerprint is None:
             return "a special file is here; it was left alone"
         if remote.kind == Kind.DIRECTORY:
             return "it is a folder on the server but not locally; it was left alone"
-        if here.kind is Kind.DIRECTORY:
+        if fingerprint.kind is Kind.DIRECTORY:
             return "a folder is here; it was left alone"
         return None if self._force else "exists here; it was left alone (--force replaces files)"
 
-    def _skip_with_problem(self, path: str, why: str) -> None:
+    def _skip_with_problem(self, path: str, reason: str) -> None:
         self._closed.add(path)
-        self._report.problems.append((self._scope.absolute(path), why))
+        self._report.problems.append((self._scope.absolute(path), reason))
 
     def _names_in(self, folder: str) -> set[str]:
         """Return the names in a local folder; none if it does not exist yet."""
@@ -182,10 +182,10 @@ class TargetFolder:
 
 def _unsafe_path_reason(path: str, remote: RemoteState) -> str | None:
     """Return why a path from the server must not be written to disk; None if it may be."""
-    flaw = names.path_error(path)
-    if flaw is None and remote.kind == Kind.SYMLINK:
-        flaw = names.link_target_error(remote.content.decode())
-    return flaw
+    problem = names.path_error(path)
+    if problem is None and remote.kind == Kind.SYMLINK:
+        problem = names.link_target_error(remote.content.decode())
+    return problem
 
 
 def _ancestor_folder_states(paths: Iterable[str]) -> dict[str, RemoteState]:
@@ -199,15 +199,15 @@ def _ancestor_folder_states(paths: Iterable[str]) -> dict[str, RemoteState]:
     return found
 
 
-def _is_same(folder: Directory, name: str, here: Fingerprint, remote: RemoteState) -> bool:
+def _is_same(folder: Directory, name: str, fingerprint: Fingerprint, remote: RemoteState) -> bool:
     """Whether the local entry equals that of the server."""
-    if here.kind != remote.kind:
+    if fingerprint.kind != remote.kind:
         return False
-    if here.kind is Kind.DIRECTORY:
+    if fingerprint.kind is Kind.DIRECTORY:
         return True
-    if here.kind is Kind.SYMLINK:
+    if fingerprint.kind is Kind.SYMLINK:
         return os.fsencode(folder.read_link(name)) == remote.content
-    if here.size != remote.size:
+    if fingerprint.size != remote.size:
         return False
     with os.fdopen(folder.open(name), "rb") as file:
         return hash_of(file) == remote.content
