@@ -95,12 +95,12 @@ def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) ->
         name = printable(entry.examples[0].removeprefix(directory.rstrip("/") + "/"))
         end = f", {_ELLIPSIS})" if len(entry.examples) > 1 else ")"
         start = "  ("
-        room = width - lines[-1].cell_len - len(start + end)
-        if room < min(cell_len(name), _MIN_EXAMPLE_WIDTH):
+        available = width - lines[-1].cell_len - len(start + end)
+        if available < min(cell_len(name), _MIN_EXAMPLE_WIDTH):
             lines.append(Text())
             start = "("
-            room = width - len(start + end)
-        lines[-1].append(start + _shortened(name, room) + end, "dim")
+            available = width - len(start + end)
+        lines[-1].append(start + _shortened(name, available) + end, "dim")
     return lines
 
 
@@ -108,8 +108,8 @@ def _shortened(name: str, width: int) -> str:
     """Return a name that fits into so many columns; of a longer one, the middle is left out."""
     if cell_len(name) <= width:
         return name
-    room = width - len(_ELLIPSIS)
-    start, end = name[: room // 3], name[-room:]
-    while cell_len(start + end) > room:
+    available = width - len(_ELLIPSIS)
+    start, end = name[: available // 3], name[-available:]
+    while cell_len(start + end) > available:
         end = end[1:]
     return start + _ELLIPSIS + end
