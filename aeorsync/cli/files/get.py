@@ -127,7 +127,7 @@ class _Downloader:
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._shown.expect(entry.size)
             files.append((one.path, partial(self._named, client, state, entry, to)))
-        await run_jobs(files, self._report, alone=is_one)
+        await run_jobs(files, self._report, raise_errors=is_one)
 
     async def _folder(
         self, client: BaseClient, path: str, to: Path, then: PastFolder | None = None
@@ -161,7 +161,7 @@ class _Downloader:
                 location, version = sources.get(path, (path, self._state.version))
                 state = replace(self._state, version=version)
                 jobs.append((path, partial(self._inner, client, root, location, state, inside, to)))
-            await run_jobs(jobs, self._report, alone=False)
+            await run_jobs(jobs, self._report, raise_errors=False)
 
     def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""

@@ -111,7 +111,7 @@ class _Uploader:
             if is_into and not private and await PrivateRootFinder(client).is_root(target):
                 raise ConflictError(f"{target}: {_PRIVATE}")
             await run_jobs(
-                [self._make_upload_job(client, sources[0], target)], self._report, alone=True
+                [self._make_upload_job(client, sources[0], target)], self._report, raise_errors=True
             )
 
     async def _kind(self, client: BaseClient, path: str) -> str | None:
@@ -159,7 +159,7 @@ class _Uploader:
             await self._load(
                 client, await bridge.run(SourceFolder, folder, path, self._wish, names)
             )
-        await run_jobs(jobs, self._report, alone=False)
+        await run_jobs(jobs, self._report, raise_errors=False)
 
     # Many files
 
@@ -189,7 +189,7 @@ class _Uploader:
                     contents.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
-            await run_jobs(jobs, self._report, alone=False)
+            await run_jobs(jobs, self._report, raise_errors=False)
         elif contents.gives:
             if self._wish.base is not None:
                 contents.taken = await self._taken(client, contents)

@@ -59,15 +59,15 @@ class TransferReport:
     notes: list[str] = field(default_factory=list)
     exit_code: int = Exit.FAILED
 
-    def note_forged(self, path: str, why: str) -> None:
+    def note_forged(self, path: str, reason: str) -> None:
         """Record a file in a private folder that was skipped because authentication failed."""
-        self.problems.append((path, why))
+        self.problems.append((path, reason))
         self.exit_code = Exit.PROBLEMS
 
-    def note_beside(self, own: str, goal: str) -> None:
-        """Note that a folder's contents went to ``goal``, not to the folder of that name in it."""
-        goal = goal.rstrip("/")
-        text = f"the contents of {own} went directly into {goal or '/'}; {goal}/{own} is unchanged"
+    def note_beside(self, own: str, target: str) -> None:
+        """Note that a folder's contents went to ``target``, not to the folder of that name in it."""
+        target = target.rstrip("/")
+        text = f"the contents of {own} went directly into {target or '/'}; {target}/{own} is unchanged"
         self.notes.append(printable(text))
 
     def end(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:
@@ -77,9 +77,9 @@ class TransferReport:
             CommandError: Not all files were transferred.
         """
         if as_json:
-            problems = [{"path": path, "error": why} for path, why in self.problems]
-            facts = {"files": self.moved, "skipped": self.skipped, "bytes": self.size}
-            say_json({**facts, "problems": problems})
+            problems = [{"path": path, "error": reason} for path, reason in self.problems]
+            fields = {"files": self.moved, "skipped": self.skipped, "bytes": self.size}
+            say_json({**fields, "problems": problems})
         elif not is_quiet and console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
             text = f"{count(len(self.moved), 'file')} {verb}{same}, {size(self.size)}"
@@ -87,8 +87,8 @@ class TransferReport:
         for note in self.notes:
             say(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
-            for path, why in self.problems[:_SHOWN]:
-                say(Text(f"{printable(path)}: {printable(why)}", "yellow"), err=True)
+            for path, reason in self.problems[:_SHOWN]:
+                say(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
             text = f"{count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
 
@@ -136,7 +136,7 @@ class ProgressBar:
 
 
 @contextmanager
-def progress_bar(*, is_quiet: bool, again: str = _RESUME_HINT) -> Iterator[ProgressBar]:
+def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator[ProgressBar]:
     """Show a progress bar if standard error is a terminal. On Ctrl-C, explain how to resume."""
     out = console(err=True)
     columns = (
@@ -147,21 +147,21 @@ def progress_bar(*, is_quiet: bool, again: str = _RESUME_HINT) -> Iterator[Progr
         TimeRemainingColumn(),
     )
     is_shown = out.is_terminal and not is_quiet
-    shown = ProgressBar(Progress(*columns, console=out, transient=True, disable=not is_shown))
+    bar = ProgressBar(Progress(*columns, console=out, transient=True, disable=not is_shown))
     try:
-        yield shown
+        yield bar
     except CommandError as error:
         if error.exit_code != Exit.INTERRUPTED:
             raise
-        raise CommandError(f"interrupted; {again}", Exit.INTERRUPTED) from error
+        raise CommandError(f"interrupted; {resume_hint}", Exit.INTERRUPTED) from error
     finally:
-        shown.end()
+        bar.end()
 
 
-async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, alone: bool) -> None:
+async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors: bool) -> None:
     """Run jobs concurrently, recording failures without stopping the other jobs.
 
-    With ``alone``, the error of the single job is raised instead.
+    With ``raise_errors``, the error of the single job is raised instead.
 
     Raises:
         AeorError: The server became unreachable or rejects the key.
@@ -174,7 +174,7 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, alone: bool) 
         except (UnavailableError, UnauthorizedError, DeniedError):
             raise
         except (AeorError, OSError) as error:
-            if alone:
+            if raise_errors:
                 raise
             if isinstance(error, ForgedError):
                 report.note_forged(path, error_text(error).removeprefix(f"{path} is "))

@@ -72,7 +72,7 @@ def convert_folder(
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")
     purges: list[JsonResponse] = []
-    with progress_bar(is_quiet=caller.as_json, again="the same command continues") as shown:
+    with progress_bar(is_quiet=caller.as_json, resume_hint="the same command continues") as shown:
 
         async def work(client: BaseClient) -> int:
             conversion = Conversion(client, root, shown.told(root))

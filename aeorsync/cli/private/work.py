@@ -165,7 +165,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         else:
             _print_renewed(where, done)
 
-    with progress_bar(is_quiet=as_json, again="run the same command to start over") as shown:
+    with progress_bar(is_quiet=as_json, resume_hint="run the same command to start over") as shown:
 
         def finish(done: renewal.RenewalResult) -> None:
             shown.end()
