@@ -181,12 +181,12 @@ def put(
     *sources, to = paths
     if not all(sources):  # as from an unset variable of a script
         raise CommandError("a name is empty; use . for the current folder", Exit.USAGE)
-    wish = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
+    options = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
     target = resolve_path(to, caller)
     put.put(
         [Path(source) for source in sources],
         target,
-        wish,
+        options,
         consistency=consistency,
         is_quiet=quiet or caller.as_json,
         as_json=caller.as_json,
