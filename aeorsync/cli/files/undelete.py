@@ -59,10 +59,10 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         found = _on_server(where)
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
         reasons = dict.fromkeys(done.missing, _NO_CONTENT) | dict.fromkeys(done.taken, _TAKEN)
-        shortfall = RestoreFailures(reasons, private=done.private)
-        target.refill(shortfall)
+        failures = RestoreFailures(reasons, private=done.private)
+        target.refill(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
-    if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
+    if isinstance(found, _NotDeleted) and not (target.changed_here or failures):
         reason = found.error.told or found.error.message
         if hint:
             say(*hint, err=True)
@@ -70,14 +70,14 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         history = path_command("history", where)
         raise CommandError(f"{reason}. To find an earlier state: {history}")
     if as_json:
-        facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
+        fields = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
         lists = {"paths": done.paths, "taken": done.taken}
         private = {"private": done.private} if done.private else {}
         here = {"changed_here": target.changed_here}
-        say_json({"path": where.path, **facts, **lists, **private, **here, **shortfall.as_json()})
+        say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
-        say(*_summary(target, done, shortfall), *shortfall.lines(), *hint)
-    shortfall.require_none(where)
+        say(*_summary(target, done, failures), *failures.lines(), *hint)
+    failures.require_none(where)
 
 
 def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
@@ -105,14 +105,14 @@ async def _deleted_at(client: BaseClient, path: str) -> list[Trashed]:
     """Return what was deleted last at a path, and with it."""
     trash = await client.trash(path, None)
     try:
-        there = await client.stat(path)
+        current = await client.stat(path)
     except NotFoundError:
         if not trash:
             raise
         return deleted_together(path, trash, None, recursive=True)
     # To a node, a directory that exists only through its contents is still deleted.
-    is_implied = path != "/" and not there.created_at and not as_private(client)
-    return deleted_together(path, trash, None if is_implied else there, recursive=True)
+    is_implied = path != "/" and not current.created_at and not as_private(client)
+    return deleted_together(path, trash, None if is_implied else current, recursive=True)
 
 
 async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
@@ -166,14 +166,14 @@ async def _in_directory(
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
     for one in _outermost(deleted):
         try:
-            back = await client.undelete(one, recursive=True)
+            result = await client.undelete(one, recursive=True)
         except NotFoundError:
             missing.append(one)
             continue
-        changed += back.changed
-        paths += back.paths or [one]
-        missing += back.missing
-        taken += back.taken
+        changed += result.changed
+        paths += result.paths or [one]
+        missing += result.missing
+        taken += result.taken
     return Undeleted(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
 
 
@@ -211,12 +211,12 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
     return replace(where, path=TreePath(path), local=local)
 
 
-def _summary(target: RestoreTarget, done: Undeleted, shortfall: RestoreFailures) -> list[Text]:
+def _summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
     name = name_of(target.where)
     changed = max(done.changed, target.changed_here)
     if not changed:
         return []
-    if shortfall.on_disk:
+    if failures.on_disk:
         here = f"{target.changed_here:,} on this disk"
         return [Text(f"restored in {name}: {count(done.changed, 'path')} on the server, {here}")]
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
