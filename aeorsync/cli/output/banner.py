@@ -42,26 +42,26 @@ log = get_logger(__name__)
 def show(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
-    kept = None
+    key_file = None
     is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_discarded() or _is_synced())
     if is_hidden or (ready.root_key and at_terminal and ready.console):
-        kept = _keep_key(ready)
+        key_file = _keep_key(ready)
         ready = replace(ready, root_key=None)
     if ready.console and not at_terminal:
         ready = replace(ready, console=ready.console.partition("#")[0])
     if as_json:
-        facts = {"event": "ready", "version": ready.version, "url": ready.url}
-        facts |= {"data": str(ready.data), "node_id": str(ready.node_id)}
-        facts |= {"console": ready.console} if ready.console else {}
-        facts |= {"root_key": ready.root_key} if ready.root_key else {}
-        facts |= {"root_key_file": str(kept)} if kept else {}
-        facts |= {"fingerprint": ready.fingerprint} if ready.fingerprint else {}
-        text = json.dumps(facts) + "\n"
+        fields = {"event": "ready", "version": ready.version, "url": ready.url}
+        fields |= {"data": str(ready.data), "node_id": str(ready.node_id)}
+        fields |= {"console": ready.console} if ready.console else {}
+        fields |= {"root_key": ready.root_key} if ready.root_key else {}
+        fields |= {"root_key_file": str(key_file)} if key_file else {}
+        fields |= {"fingerprint": ready.fingerprint} if ready.fingerprint else {}
+        text = json.dumps(fields) + "\n"
     else:
         page = io.StringIO()
         is_terminal = sys.stdout.isatty() or None
         console = Console(file=page, force_terminal=is_terminal, highlight=False, soft_wrap=True)
-        for line in _banner_lines(ready, kept):
+        for line in _banner_lines(ready, key_file):
             console.print(line)
         text = page.getvalue()
     try:
@@ -70,11 +70,11 @@ def show(ready: ReadyInfo, *, as_json: bool) -> None:
     except OSError as error:  # the terminal was closed, or the reader ended
         discard_stdout()
         if ready.root_key:
-            kept = _keep_key(ready)
+            key_file = _keep_key(ready)
         log.warning(
             "standard output is closed; the node keeps running",
             reason=error.strerror,
-            **({"root_key_file": str(kept)} if kept else {}),
+            **({"root_key_file": str(key_file)} if key_file else {}),
         )
 
 
@@ -114,7 +114,7 @@ def _keep_key(ready: ReadyInfo) -> Path:
     return path
 
 
-def _banner_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
+def _banner_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
     """Yield lines of at most 80 columns; only the key may be longer, to be copied in one piece."""
     yield Text.assemble(
         ("aeorsync", "bold green"), f" {ready.version} is ready on ", (ready.url, "bold")
@@ -135,9 +135,9 @@ def _banner_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     if ready.joined:
         are = "are valid here too" if ready.shares_keys else "are not valid here, nor ours there"
         yield Text(f"  joined {ready.joined}; its keys {are}")
-    yield from _sign_in_lines(ready, kept)
+    yield from _sign_in_lines(ready, key_file)
     if ready.root_key or ready.is_open or _has_link(ready):
-        yield from _first_steps(ready, kept)
+        yield from _first_steps(ready, key_file)
 
 
 def _has_link(ready: ReadyInfo) -> bool:
@@ -145,7 +145,7 @@ def _has_link(ready: ReadyInfo) -> bool:
     return "#" in (ready.console or "")
 
 
-def _sign_in_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
+def _sign_in_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
     if _has_link(ready):
         text = f"Open this single-use sign-in link in a browser within {LIFETIME_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
@@ -155,26 +155,26 @@ def _sign_in_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     if ready.root_key:
         yield from (Text(), Text("Root key, shown only this once. Keep it safe:", "bold"), Text())
         yield from (Text(ready.root_key, "bold yellow"), Text())
-    elif kept:
+    elif key_file:
         advice = "Keep it safe." if _has_link(ready) else "Log in with it, and delete that file."
-        yield Text(f"The root key is in {kept}. {advice}")
+        yield Text(f"The root key is in {key_file}. {advice}")
 
 
-def _first_steps(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
+def _first_steps(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
     program = _program_name()
     yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
-    if kept and ready.fingerprint:
+    if key_file and ready.fingerprint:
         # With the key on standard input, the fingerprint cannot be confirmed at a prompt.
         yield Text(f"{login} --fingerprint \\")
         yield Text(f"    {ready.fingerprint} \\")
-        yield Text(f"    < {shlex.quote(str(kept))}")
-    elif kept:
-        yield Text(f"{login} < {shlex.quote(str(kept))}")
+        yield Text(f"    < {shlex.quote(str(key_file))}")
+    elif key_file:
+        yield Text(f"{login} < {shlex.quote(str(key_file))}")
     elif not ready.is_open:
         yield Text(f"{login}      # asks for the root key")
     yield Text(f"  {program} sync ~/notes {ready.url}/notes --watch")
-    if not kept:
+    if not key_file:
         yield from _with_curl(ready)
     if not (ready.joined or ready.is_open):  # joining needs a root key
         yield Text("To add a second node, after logging in:")
