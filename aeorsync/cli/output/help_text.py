@@ -89,9 +89,9 @@ def flags(option: Any) -> str:  # noqa: ANN401
 def parameter_help(one: Any) -> str:  # noqa: ANN401
     """Return the help of an argument or option, with its default."""
     text = " ".join((one.help or "").split())
-    is_told = one.show_default and isinstance(one.default, str | int) and one.default != ""
-    is_told &= not isinstance(one.default, bool)
-    return f"{text} (default {one.default})" if is_told else text
+    shows_default = one.show_default and isinstance(one.default, str | int) and one.default != ""
+    shows_default &= not isinstance(one.default, bool)
+    return f"{text} (default {one.default})" if shows_default else text
 
 
 def _format_help_section(title: str, rows: Iterable[tuple[str, str]], width: int) -> Iterator[str]:
