@@ -234,7 +234,7 @@ def _key_state(key: dict[str, Any], now: int) -> str:
 
 
 def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
-    rows = table("KEY", "USER", "UNTIL", "MAY", whole={"KEY", "UNTIL"})
+    rows = table("KEY", "USER", "UNTIL", "MAY", no_wrap={"KEY", "UNTIL"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
         if one["is_current"]:

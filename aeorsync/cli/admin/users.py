@@ -193,7 +193,7 @@ def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[Renderable
 
 
 def _users_table(users: list[dict[str, Any]]) -> Table:
-    rows = table("USER", "STATE", "MAY", whole={"USER"})
+    rows = table("USER", "STATE", "MAY", no_wrap={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")
         if one["is_duplicate"]:

@@ -19,7 +19,7 @@ _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 def peers_table(peers: list[dict[str, Any]]) -> Group:
     """Return a table of the peers in a reply of ``GET /sync/peers``, with notes on each below."""
-    rows = table(*_PEER, whole=_PEER)
+    rows = table(*_PEER, no_wrap=_PEER)
     remarks = []
     for peer in peers:
         state = "paused" if not peer.get("enabled", True) else str(peer["state"])
@@ -46,7 +46,7 @@ def peer_name(peer: dict[str, Any]) -> str:
 
 def cycles_table(report: dict[str, Any], direction: str) -> Group:
     """Return a table of the cycles in a reply of ``POST /sync/trigger``, with failures below."""
-    rows = table(*_CYCLE, whole=_CYCLE)
+    rows = table(*_CYCLE, no_wrap=_CYCLE)
     remarks = []
     for result in report["results"]:
         is_ok = result["ok"]

@@ -56,16 +56,16 @@ def name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
     return shown
 
 
-def table(*columns: str, whole: Container[str] = _WHOLE) -> Table:
+def table(*columns: str, no_wrap: Container[str] = _WHOLE) -> Table:
     """Return a table that truncates nothing, so that its values can be copied.
 
     Values in the ``no_wrap`` columns stay on one line if they fit.
     """
-    made = Table(box=SIMPLE_HEAD, pad_edge=False, show_edge=False, header_style="dim")
+    result = Table(box=SIMPLE_HEAD, pad_edge=False, show_edge=False, header_style="dim")
     for column in columns:
         side: Literal["left", "right"] = "right" if column in _RIGHT else "left"
-        made.add_column(column, justify=side, overflow="fold", no_wrap=column in whole)
-    return made
+        result.add_column(column, justify=side, overflow="fold", no_wrap=column in no_wrap)
+    return result
 
 
 def aligned_lines(columns: Sequence[str], rows: Iterable[Sequence[str | Text]]) -> list[Text]:
@@ -100,9 +100,9 @@ def size(count: int) -> str:
     return decimal(count)
 
 
-def count(number: int, noun: str, many: str | None = None) -> str:
+def count(number: int, noun: str, plural: str | None = None) -> str:
     """Return a number with its noun, like ``1 file`` or ``2 files``."""
-    return f"{number:,} {noun if number == 1 else many or noun + 's'}"
+    return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
 
 
 def join_printable(texts: Iterable[str]) -> str:
