@@ -148,13 +148,13 @@ class _Downloader:
                 TargetFolder, root, scope, found, self._report, force=self._force
             )
 
-            def plan(only: Collection[str] | None) -> Plan:
+            def make_plan(only: Collection[str] | None) -> Plan:
                 found = target_folder.plan(only)
                 self._shown.expect(0 if only else sum(target_folder.alone.values()))
                 return found
 
             batch = BatchTransfer(client, root, scope, self._report, self._shown)
-            await batch.execute_plan(partial(pull, clock=SystemClock()), plan)
+            await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
             jobs: list[Job] = []
             for inside in target_folder.alone:
                 path = scope.absolute(inside)
