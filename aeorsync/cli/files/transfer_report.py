@@ -121,13 +121,13 @@ class ProgressBar:
     def told(self, name: str) -> Callable[[int, int | None], None]:
         """Return a callback for the progress of one file."""
 
-        def tell(done: int, _total: int | None) -> None:
+        def update(done: int, _total: int | None) -> None:
             self._progress.start()
             self._progress.advance(self._task, done - self._done.get(name, 0))
             self._done[name] = done
             self._progress.update(self._task, description=printable(name)[-40:])
 
-        return tell
+        return update
 
     def end(self) -> None:
         """Remove the bar from the screen."""
