@@ -450,7 +450,7 @@ class ConflictList(Screen[None]):
         super().__init__()
         self._client = client
         self._conflicts: list[Conflict] = []
-        self._open_conflict: Conflict | None = None
+        self._selected: Conflict | None = None
         self._last_resolved: tuple[str, str] | None = None
         self._head = Static(id="head", markup=False)
         self._table: DataTable[Text] = DataTable(cursor_type="row", show_header=False)
@@ -476,7 +476,7 @@ class ConflictList(Screen[None]):
         self.run_worker(run_and_report_errors())
 
     async def _load(self) -> None:
-        self._conflicts, self._open_conflict = await self._client.conflicts(), None
+        self._conflicts, self._selected = await self._client.conflicts(), None
         lines = [
             Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._conflicts
         ]
@@ -492,11 +492,11 @@ class ConflictList(Screen[None]):
 
     def on_data_table_row_selected(self, event: DataTable.RowSelected) -> None:
         """Show the versions of a conflict, or resolve it with the selected version."""
-        conflict = self._open_conflict
+        conflict = self._selected
         if conflict is None:
-            self._open_conflict = self._conflicts[event.cursor_row]
-            head = f"{printable(self._open_conflict.path)}: select the version to keep and press Enter"
-            self._show(head, [version_line(one) for one in self._open_conflict.versions])
+            self._selected = self._conflicts[event.cursor_row]
+            head = f"{printable(self._selected.path)}: select the version to keep and press Enter"
+            self._show(head, [version_line(one) for one in self._selected.versions])
             return
         version = conflict.versions[event.cursor_row]
         # Clear the list, so a second Enter does nothing while the request is pending.
@@ -526,7 +526,7 @@ class ConflictList(Screen[None]):
 
     def action_back(self) -> None:
         """Leave the versions, or the conflicts."""
-        if self._open_conflict is None:
+        if self._selected is None:
             self.dismiss()
         else:
             self._run_in_background(self._load)
