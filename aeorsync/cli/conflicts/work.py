@@ -107,11 +107,11 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
 def compare(where: ServerPath, old: str, new: str) -> None:
     """Show what differs between two versions."""
 
-    async def look(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
+    async def read_versions(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
         conflict = await client.conflict(where.path)
         return [await _content(client, conflict, word, where) for word in (old, new)], conflict
 
-    [old_content, new_content], conflict = run_on_paths([where], look, PrivateCheck.MARKER)
+    [old_content, new_content], conflict = run_on_paths([where], read_versions, PrivateCheck.MARKER)
     say_difference(conflict.path, old_content, new_content)
 
 
