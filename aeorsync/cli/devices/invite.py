@@ -316,14 +316,14 @@ def _await_guest(node: TargetNode, invitation: JsonResponse, *, may_write: bool)
     """Wait until the code is redeemed, and report who redeemed it."""
     url_path = f"/invitations/{invitation['code'].partition('-')[0]}"
 
-    async def came(client: "BaseClient") -> Any:  # noqa: ANN401  # any JSON
+    async def poll_until_closed(client: "BaseClient") -> Any:  # noqa: ANN401  # any JSON
         while True:
             state = await client.call("GET", url_path)
             if state["state"] != "open":
                 return state
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    state = run_with_client(node, came)
+    state = run_with_client(node, poll_until_closed)
     name = printable(state["label"] or "")
     if state["state"] == "ended":
         reason = "after three wrong attempts" if not state["tries_left"] else "unused"
