@@ -203,12 +203,12 @@ def _write_unit(file: Path, command: str) -> bool:
 def _with_current_rules(unit: str, name: str) -> str:
     """Replace each old restart rule that the user has not changed by that of the template."""
 
-    def current(old: re.Match[str]) -> str:
+    def current_rule(old: re.Match[str]) -> str:
         key = "StartLimitIntervalSec" if "StartLimit" in old[0] else "RestartPreventExitStatus"
         rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _template(name), re.MULTILINE)[0]
         return rule
 
-    return _OLD_RULES.sub(current, unit)
+    return _OLD_RULES.sub(current_rule, unit)
 
 
 def _say_kept(file: Path, command: str) -> None:
