@@ -316,13 +316,13 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
 def _is_earlier_line(line: str, command: list[str]) -> bool:
     """Whether a crontab line runs the same service with the same settings, by whatever program."""
 
-    def plain(words: list[str]) -> tuple[list[str], str]:
+    def normalize(words: list[str]) -> tuple[list[str], str]:
         variables = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
         return variables, _normalize_command(_unit_command_line(words))
 
     found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
     try:
-        return found is not None and plain(shlex.split(found[1])) == plain(command)
+        return found is not None and normalize(shlex.split(found[1])) == normalize(command)
     except ValueError:
         return False
 
