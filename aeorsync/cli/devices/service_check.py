@@ -49,7 +49,7 @@ class ServiceCheck:
         self._clock = SystemClock()
         self._since = self._clock.now_ms()
         self._may_pause_at = 0.0
-        self._note_before = record_of(folder).read()
+        self._status_before = record_of(folder).read()
 
     def wait(self, manager: ServiceManager) -> None:
         """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
@@ -96,7 +96,7 @@ class ServiceCheck:
             ):
                 raise self._other_process(stored, manager)
             # A client that ends with an error leaves no start time.
-            is_new = record_of(self._folder).read() != self._note_before
+            is_new = record_of(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
                 raise self._failed(stored.reason, status.exit_code, _to_restart(manager))
             return False
