@@ -47,7 +47,7 @@ class ServiceCheck:
     def __init__(self, folder: SyncFolder) -> None:
         self._folder = folder
         self._clock = SystemClock()
-        self._since = self._clock.now_ms()
+        self._started_at = self._clock.now_ms()
         self._may_pause_at = 0.0
         self._status_before = record_of(folder).read()
 
@@ -80,7 +80,7 @@ class ServiceCheck:
         Such a process may take the folder at any time, even after the new one has started.
         """
         is_watched = status.client in {ClientState.WATCHING, ClientState.WAITING}
-        is_earlier = is_watched and status.note.started_at < self._since
+        is_earlier = is_watched and status.note.started_at < self._started_at
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
             with suppress(BusyError), pause.request_pause(record_of(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
@@ -89,7 +89,7 @@ class ServiceCheck:
     def _has_synced(self, status: FolderStatus, manager: ServiceManager) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
         stored, client = status.note, status.client
-        if stored.started_at < self._since:
+        if stored.started_at < self._started_at:
             if (
                 client in {ClientState.WATCHING, ClientState.WAITING}
                 and manager is not ServiceManager.CRON
@@ -119,7 +119,7 @@ class ServiceCheck:
         return self._failed(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
     def _did_not_start(self, manager: ServiceManager) -> CommandError:
-        reason = service.last_output(SYNC_SERVICE, manager, self._since) or "it did not start"
+        reason = service.last_output(SYNC_SERVICE, manager, self._started_at) or "it did not start"
         return self._failed(reason, Exit.FAILED, _to_restart(manager))
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
