@@ -98,38 +98,38 @@ class ServiceCheck:
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
-                raise self._failed(stored.reason, status.exit_code, _to_restart(manager))
+                raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
             return False
         if client is ClientState.NONE:
-            raise self._failed(stored.reason, status.exit_code, _to_restart(manager))
+            raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
         if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
             if waited_ms >= _RETRY_S * 1000:
-                raise self._failed(stored.reason, status.exit_code, _while_waiting(status, manager))
+                raise self._sync_failed_error(stored.reason, status.exit_code, _while_waiting(status, manager))
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
             raise self._other_process(stored, manager)
         return client is ClientState.WATCHING
 
-    def _failed(self, reason: str, code: int, advice: str) -> CommandError:
+    def _sync_failed_error(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"
         return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
 
     def _other_process(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {stored.url}"
-        return self._failed(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
+        return self._sync_failed_error(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
     def _did_not_start(self, manager: ServiceManager) -> CommandError:
         reason = service.last_output(SYNC_SERVICE, manager, self._started_at) or "it did not start"
-        return self._failed(reason, Exit.FAILED, _to_restart(manager))
+        return self._sync_failed_error(reason, Exit.FAILED, _to_restart(manager))
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
         if status is not None and status.client is ClientState.RUNNING:
             reason = "a single run or an older version of aeorsync is syncing it"
             advice = f"End that process, and the service takes over. {check}"
-            return self._failed(reason, Exit.DATA_LOCKED, advice)
+            return self._sync_failed_error(reason, Exit.DATA_LOCKED, advice)
         reason = f"it has shown no progress for {_STALL_S:.0f} s"
-        return self._failed(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
+        return self._sync_failed_error(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
 def _progress_of(stored: StatusRecord) -> tuple[int, int, int]:
