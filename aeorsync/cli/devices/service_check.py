@@ -94,7 +94,7 @@ class ServiceCheck:
                 client in {ClientState.WATCHING, ClientState.WAITING}
                 and manager is not ServiceManager.CRON
             ):
-                raise self._other_process(stored, manager)
+                raise self._other_process_error(stored, manager)
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
@@ -107,14 +107,14 @@ class ServiceCheck:
             if waited_ms >= _RETRY_S * 1000:
                 raise self._sync_failed_error(stored.reason, status.exit_code, _while_waiting(status, manager))
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
-            raise self._other_process(stored, manager)
+            raise self._other_process_error(stored, manager)
         return client is ClientState.WATCHING
 
     def _sync_failed_error(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"
         return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
 
-    def _other_process(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
+    def _other_process_error(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {stored.url}"
         return self._sync_failed_error(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
