@@ -69,7 +69,7 @@ class ServiceCheck:
                 is_absent = status is None or status.client is ClientState.NONE
                 is_stalled = self._clock.monotonic() - progress_at > _STALL_S
                 if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, manager)):
-                    raise self._did_not_start(manager)
+                    raise self._not_started_error(manager)
                 if is_stalled:
                     raise self._stalled(status)
                 asyncio.run(asyncio.sleep(_POLL_S))
@@ -118,7 +118,7 @@ class ServiceCheck:
         reason = f"another aeorsync process watches it, through {stored.url}"
         return self._sync_failed_error(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
-    def _did_not_start(self, manager: ServiceManager) -> CommandError:
+    def _not_started_error(self, manager: ServiceManager) -> CommandError:
         reason = service.last_output(SYNC_SERVICE, manager, self._started_at) or "it did not start"
         return self._sync_failed_error(reason, Exit.FAILED, _to_restart(manager))
 
