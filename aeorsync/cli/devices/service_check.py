@@ -71,7 +71,7 @@ class ServiceCheck:
                 if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, manager)):
                     raise self._not_started_error(manager)
                 if is_stalled:
-                    raise self._stalled(status)
+                    raise self._stalled_error(status)
                 asyncio.run(asyncio.sleep(_POLL_S))
 
     def _restart_earlier_watcher(self, status: FolderStatus) -> None:
@@ -122,7 +122,7 @@ class ServiceCheck:
         reason = service.last_output(SYNC_SERVICE, manager, self._started_at) or "it did not start"
         return self._sync_failed_error(reason, Exit.FAILED, _to_restart(manager))
 
-    def _stalled(self, status: FolderStatus | None) -> CommandError:
+    def _stalled_error(self, status: FolderStatus | None) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
         if status is not None and status.client is ClientState.RUNNING:
             reason = "a single run or an older version of aeorsync is syncing it"
