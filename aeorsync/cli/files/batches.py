@@ -85,7 +85,7 @@ class BatchTransfer:
         self._root = root
         self._scope = scope
         self._report = report
-        self._shown = progress
+        self._progress = progress
         self._clock = SystemClock()
         self._folders: set[str] = set()
         self._done = self._steps = 0
@@ -125,7 +125,7 @@ class BatchTransfer:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
-        self._shown.expect(_size(plan))
+        self._progress.expect(_size(plan))
         arrived = frozenset[str]()
         tries: Counter[str] = Counter()
         while True:
@@ -167,7 +167,7 @@ class BatchTransfer:
                 self._steps += 1
                 text = count(len(self._report.moved), "file")
                 large = (*self._traffic.uploads, *self._traffic.downloads)
-                self._shown.at(text, self._done + sum(one.bytes_done for one in large))
+                self._progress.at(text, self._done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
                     self._report.moved.append(self._scope.absolute(path))
