@@ -89,7 +89,7 @@ class BatchTransfer:
         self._clock = SystemClock()
         self._folders: set[str] = set()
         self._done = self._steps = 0
-        self._traffic = TransferManager(self._clock)
+        self._transfers = TransferManager(self._clock)
 
     async def execute_plan(self, execute: Act, planner: Planner) -> None:
         """Carry out the whole plan; files that cannot be transferred are listed in the report.
@@ -98,7 +98,7 @@ class BatchTransfer:
             AeorError: The server could not be reached for too long, or refuses the key.
             CommandError: The disk failed.
         """
-        transfers, stats = self._traffic, PassStats()
+        transfers, stats = self._transfers, PassStats()
         server = _server(self._client, self._scope)
         with Ledger(NO_FILE) as ledger:
             now = self._clock.now_ns()
@@ -166,7 +166,7 @@ class BatchTransfer:
             case Progress():
                 self._steps += 1
                 text = count(len(self._report.moved), "file")
-                large = (*self._traffic.uploads, *self._traffic.downloads)
+                large = (*self._transfers.uploads, *self._transfers.downloads)
                 self._progress.at(text, self._done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
