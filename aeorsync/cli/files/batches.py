@@ -88,7 +88,7 @@ class BatchTransfer:
         self._progress = progress
         self._clock = SystemClock()
         self._folders: set[str] = set()
-        self._done = self._steps = 0
+        self._bytes_done = self._steps = 0
         self._transfers = TransferManager(self._clock)
 
     async def execute_plan(self, execute: Act, planner: Planner) -> None:
@@ -167,12 +167,12 @@ class BatchTransfer:
                 self._steps += 1
                 text = count(len(self._report.moved), "file")
                 large = (*self._transfers.uploads, *self._transfers.downloads)
-                self._progress.at(text, self._done + sum(one.bytes_done for one in large))
+                self._progress.at(text, self._bytes_done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
                     self._report.moved.append(self._scope.absolute(path))
                     self._report.size += size
-                    self._done += size
+                    self._bytes_done += size
             case _:
                 pass
 
