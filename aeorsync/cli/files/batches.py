@@ -107,7 +107,7 @@ class BatchTransfer:
             )
             try:
                 async with ProgressMeter(transfers, self._handle_event).running():
-                    left = await self._carry(work, execute, planner)
+                    left = await self._execute_with_retries(work, execute, planner)
             except DiskError as error:
                 raise CommandError(error.message, Exit.FAILED) from error
             finally:
@@ -121,7 +121,7 @@ class BatchTransfer:
             (self._scope.absolute(path), reason) for path, reason in sorted(problems.items())
         ]
 
-    async def _carry(self, work: PassContext, execute: Act, planner: Planner) -> set[str]:
+    async def _execute_with_retries(self, work: PassContext, execute: Act, planner: Planner) -> set[str]:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
