@@ -136,7 +136,7 @@ class BatchTransfer:
             except DiskError:
                 raise
             except UnavailableError as error:
-                await retry_timer.rest(self._client, error, self._steps)
+                await retry_timer.wait_or_raise(self._client, error, self._steps)
                 left = _paths(plan) - stats.synced_paths
             else:
                 transfers.discard_finished(arrived)
@@ -223,7 +223,7 @@ class _RetryTimer:
         self._since = 0.0
         self._pauses = Backoff()
 
-    async def rest(self, client: BaseClient, error: UnavailableError, done: int) -> None:
+    async def wait_or_raise(self, client: BaseClient, error: UnavailableError, done: int) -> None:
         """Wait briefly, or raise ``error`` after the timeout. Progress resets the timeout."""
         now = self._clock.monotonic()
         if done > self._done:
