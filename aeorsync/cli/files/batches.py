@@ -221,13 +221,13 @@ class _RetryTimer:
         self._clock = clock
         self._done = -1
         self._since = 0.0
-        self._pauses = Backoff()
+        self._backoff = Backoff()
 
     async def wait_or_raise(self, client: BaseClient, error: UnavailableError, done: int) -> None:
         """Wait briefly, or raise ``error`` after the timeout. Progress resets the timeout."""
         now = self._clock.monotonic()
         if done > self._done:
-            self._done, self._since, self._pauses = done, now, Backoff()
+            self._done, self._since, self._backoff = done, now, Backoff()
         if not error.is_passing or now - self._since > RETRY_TIMEOUT_S:
             raise error
-        await client.rest(self._pauses)
+        await client.rest(self._backoff)
