@@ -70,7 +70,7 @@ def diff(
     if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides
         raise CommandError("at most two versions can be compared", Exit.USAGE)
 
-    async def look(client: "BaseClient") -> list[tuple[str, bytes]]:
+    async def read_versions(client: "BaseClient") -> list[tuple[str, bytes]]:
         sides = await _select_versions(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
             sizes = " and ".join(
@@ -82,7 +82,7 @@ def diff(
             for one in sides
         ]
 
-    old, new = run_on_paths([where], look, PrivateCheck.MARKER)
+    old, new = run_on_paths([where], read_versions, PrivateCheck.MARKER)
     if old == new:
         say(Text(f"nothing changed: that is {old[0]}"))
         return
