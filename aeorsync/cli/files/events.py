@@ -110,10 +110,10 @@ def trigger(
         raise CommandError("--direction: pull or push", Exit.USAGE)
     way: Final = "push" if direction == "push" else "pull"
 
-    async def ask(client: "BaseClient") -> JsonResponse:
+    async def send_trigger(client: "BaseClient") -> JsonResponse:
         return await client.trigger(direction=way, force=force)
 
-    report = run_with_client(caller.node, ask)
+    report = run_with_client(caller.node, send_trigger)
     caller.show(report, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(report, direction):
         raise CommandError(text, is_reported=True)
