@@ -114,7 +114,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         _watch(where, filters, as_json=caller.as_json)
         return
 
-    async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
+    async def run_query(client: "BaseClient") -> "tuple[list[Entry], bool]":
         found = client.query(
             where.path,
             **filters,
@@ -126,7 +126,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         )
         return await first_entries(found, limit)
 
-    entries, is_more = run_on_paths([where], look, PrivateCheck.MARKER)
+    entries, is_more = run_on_paths([where], run_query, PrivateCheck.MARKER)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
