@@ -97,7 +97,7 @@ class _Downloader:
     def __init__(
         self, state: State, report: TransferReport, shown: ProgressBar, *, force: bool
     ) -> None:
-        self._state = state
+        self._source = state
         self._report = report
         self._shown = shown
         self._force = force
@@ -118,7 +118,7 @@ class _Downloader:
                 to = _local_destination(one, output, is_folder=True, several=not is_one)
                 await self._folder(client, one.path, to, then)
                 continue
-            path, state = await _state_at(client, one.path, self._state, at)
+            path, state = await _state_at(client, one.path, self._source, at)
             entry = await client.stat(path, follow=True, **asdict(state))
             to = _local_destination(one, output, is_folder=entry.is_folder, several=not is_one)
             if entry.is_folder:
@@ -158,8 +158,8 @@ class _Downloader:
             jobs: list[Job] = []
             for inside in target_folder.alone:
                 path = scope.absolute(inside)
-                location, version = sources.get(path, (path, self._state.version))
-                state = replace(self._state, version=version)
+                location, version = sources.get(path, (path, self._source.version))
+                state = replace(self._source, version=version)
                 jobs.append((path, partial(self._inner, client, root, location, state, inside, to)))
             await run_jobs(jobs, self._report, raise_errors=False)
 
@@ -174,7 +174,7 @@ class _Downloader:
 
     async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
-        state = {"snapshot": self._state.snapshot, "fork": self._state.fork}
+        state = {"snapshot": self._source.snapshot, "fork": self._source.fork}
         if private := as_private(client):
             return await private.real_path(path, **state)
         url = url_path("/files", path) + "/" * bool(path.strip("/"))
@@ -183,13 +183,13 @@ class _Downloader:
 
     async def _found(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
-        if self._state.snapshot is None and self._state.fork is None:
+        if self._source.snapshot is None and self._source.fork is None:
             return await list_remote_folder(client, RemoteScope.from_path(path))
         return await self._walk_remote_folder(client, path)
 
     async def _walk_remote_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
-        scope, state = RemoteScope.from_path(path), self._state
+        scope, state = RemoteScope.from_path(path), self._source
         found = {}
         async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):
             inside = scope.relative(entry.path)
