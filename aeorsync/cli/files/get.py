@@ -99,7 +99,7 @@ class _Downloader:
     ) -> None:
         self._source = state
         self._report = report
-        self._shown = shown
+        self._progress = shown
         self._force = force
 
     async def all(
@@ -125,7 +125,7 @@ class _Downloader:
                 await self._folder(client, one.path, to)
                 continue
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
-            self._shown.expect(entry.size)
+            self._progress.expect(entry.size)
             files.append((one.path, partial(self._named, client, state, entry, to)))
         await run_jobs(files, self._report, raise_errors=is_one)
 
@@ -150,10 +150,10 @@ class _Downloader:
 
             def make_plan(only: Collection[str] | None) -> Plan:
                 found = target_folder.plan(only)
-                self._shown.expect(0 if only else sum(target_folder.alone.values()))
+                self._progress.expect(0 if only else sum(target_folder.alone.values()))
                 return found
 
-            batch = BatchTransfer(client, root, scope, self._report, self._shown)
+            batch = BatchTransfer(client, root, scope, self._report, self._progress)
             await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
             jobs: list[Job] = []
             for inside in target_folder.alone:
@@ -219,7 +219,7 @@ class _Downloader:
         """Fetch one file that the user named."""
         if await bridge.run(_is_same, to, entry):
             self._report.skipped += 1
-            self._shown.told(entry.path)(entry.size, entry.size)
+            self._progress.told(entry.path)(entry.size, entry.size)
             return
         await self._get(client, entry.path, state, to, to)
 
@@ -227,7 +227,7 @@ class _Downloader:
         self, client: BaseClient, path: str, state: State, to: Path, shown: Path
     ) -> None:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
-        on_progress = self._shown.told(path)
+        on_progress = self._progress.told(path)
         try:
             got = await client.get(path, to, overwrite=self._force, progress=on_progress, **asdict(state))
         except ConflictError as error:
