@@ -142,7 +142,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
     report = TransferReport()
     with progress_bar(is_quiet=True) as shown:
         fetching = _Downloader(State(), report, shown, force=force)
-        run(fetching._folder(cast("Any", server), "/", folder), 60)
+        run(fetching._download_folder(cast("Any", server), "/", folder), 60)
     assert (folder / "honest").read_bytes() == BODY
     return dict(report.problems)
 

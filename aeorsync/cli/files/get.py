@@ -116,20 +116,20 @@ class _Downloader:
             then = None if at is None else await folder_at(client, one.path, at)
             if then is not None:
                 to = _local_destination(one, output, is_folder=True, several=not is_one)
-                await self._folder(client, one.path, to, then)
+                await self._download_folder(client, one.path, to, then)
                 continue
             path, state = await _state_at(client, one.path, self._source, at)
             entry = await client.stat(path, follow=True, **asdict(state))
             to = _local_destination(one, output, is_folder=entry.is_folder, several=not is_one)
             if entry.is_folder:
-                await self._folder(client, one.path, to)
+                await self._download_folder(client, one.path, to)
                 continue
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._progress.expect(entry.size)
             files.append((one.path, partial(self._named, client, state, entry, to)))
         await run_jobs(files, self._report, raise_errors=is_one)
 
-    async def _folder(
+    async def _download_folder(
         self, client: BaseClient, path: str, to: Path, then: PastFolder | None = None
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
