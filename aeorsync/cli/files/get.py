@@ -138,7 +138,7 @@ class _Downloader:
         if then is not None:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
-            self._leave_forged(scope, found)
+            self._skip_forged(scope, found)
         sources = then.places if then else {}
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
@@ -163,7 +163,7 @@ class _Downloader:
                 jobs.append((path, partial(self._inner, client, root, location, state, inside, to)))
             await run_jobs(jobs, self._report, raise_errors=False)
 
-    def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
+    def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""
         from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
 
