@@ -134,7 +134,7 @@ class _Downloader:
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._resolve_real_path(client, path)
-        found, scope = await self._found(client, path), RemoteScope.from_path(path)
+        found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
         if then is not None:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
@@ -181,7 +181,7 @@ class _Downloader:
         page = await client.call("GET", url, query={**state, "after": "", "limit": 1})
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path
 
-    async def _found(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
+    async def _list_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._source.snapshot is None and self._source.fork is None:
             return await list_remote_folder(client, RemoteScope.from_path(path))
