@@ -160,7 +160,7 @@ class _Downloader:
                 path = scope.absolute(inside)
                 location, version = sources.get(path, (path, self._source.version))
                 state = replace(self._source, version=version)
-                jobs.append((path, partial(self._inner, client, root, location, state, inside, to)))
+                jobs.append((path, partial(self._download_file_in_folder, client, root, location, state, inside, to)))
             await run_jobs(jobs, self._report, raise_errors=False)
 
     def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
@@ -200,7 +200,7 @@ class _Downloader:
             found[inside] = state_of(entry)
         return found
 
-    async def _inner(
+    async def _download_file_in_folder(
         self,
         client: BaseClient,
         root: SafeRoot,
