@@ -126,7 +126,7 @@ class _Downloader:
                 continue
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._progress.expect(entry.size)
-            files.append((one.path, partial(self._named, client, state, entry, to)))
+            files.append((one.path, partial(self._download_named_file, client, state, entry, to)))
         await run_jobs(files, self._report, raise_errors=is_one)
 
     async def _download_folder(
@@ -215,7 +215,7 @@ class _Downloader:
             location = Path(f"/proc/self/fd/{folder.handle}", name(inside))
             await self._get(client, path, state, location, to / inside)
 
-    async def _named(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
+    async def _download_named_file(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
         if await bridge.run(_is_same, to, entry):
             self._report.skipped += 1
