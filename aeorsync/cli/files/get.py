@@ -213,7 +213,7 @@ class _Downloader:
         with root.open_directory(parent(inside)) as folder:
             # This path names the open folder itself, so no symlink above it is followed again.
             location = Path(f"/proc/self/fd/{folder.handle}", name(inside))
-            await self._get(client, path, state, location, to / inside)
+            await self._download_file(client, path, state, location, to / inside)
 
     async def _download_named_file(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
@@ -221,9 +221,9 @@ class _Downloader:
             self._report.skipped += 1
             self._progress.told(entry.path)(entry.size, entry.size)
             return
-        await self._get(client, entry.path, state, to, to)
+        await self._download_file(client, entry.path, state, to, to)
 
-    async def _get(
+    async def _download_file(
         self, client: BaseClient, path: str, state: State, to: Path, shown: Path
     ) -> None:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
