@@ -107,13 +107,13 @@ def history(
             )
         return
     if before is not None or all_commands:
-        reason = found.no_timeline or f"{where.path} is a file"
+        reason = found.no_timeline_reason or f"{where.path} is a file"
         raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
     print_response(
         found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json
     )
-    if found.no_timeline:
-        say(Text(f"note: {printable(found.no_timeline)}", "yellow"), err=True)
+    if found.no_timeline_reason:
+        say(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
 
 
 class _PathHistory(NamedTuple):
@@ -122,7 +122,7 @@ class _PathHistory(NamedTuple):
     reply: JsonResponse  # of the route for the versions of one path
     timeline: "Timeline | None" = None
     is_deleted: bool = False  # whether it is a deleted directory that no snapshot has
-    no_timeline: str = ""  # why a directory has no timeline
+    no_timeline_reason: str = ""  # why a directory has no timeline
 
 
 async def _read(
@@ -145,7 +145,7 @@ async def _read(
     try:
         return _PathHistory(reply, await read_timeline())
     except (NotFoundError, BadRequestError) as error:
-        return _PathHistory(reply, no_timeline=error.message)
+        return _PathHistory(reply, no_timeline_reason=error.message)
 
 
 def _show_timeline(
