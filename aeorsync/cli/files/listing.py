@@ -148,7 +148,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after continues where this listing ends
 
-    async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
+    async def list_entries(client: "BaseClient") -> "tuple[list[Entry], bool]":
         entry = await client.stat(where.path, snapshot=snapshot, fork=fork)
         if not entry.is_folder:
             return [entry], False
@@ -164,7 +164,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         )
         return await first_entries(listing, limit)
 
-    entries, is_more = run_on_paths([where], look, PrivateCheck.MARKER)
+    entries, is_more = run_on_paths([where], list_entries, PrivateCheck.MARKER)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
