@@ -242,11 +242,11 @@ def tree(
     """Show a folder and its contents as a tree."""
     where = resolve_path(path, caller)
 
-    async def look(client: "BaseClient") -> "list[Entry]":
+    async def list_entries(client: "BaseClient") -> "list[Entry]":
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
 
-    entries = run_on_paths([where], look, PrivateCheck.MARKER)
+    entries = run_on_paths([where], list_entries, PrivateCheck.MARKER)
     if caller.as_json:
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
