@@ -139,7 +139,7 @@ class _Downloader:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
             self._skip_forged(scope, found)
-        sources = then.places if then else {}
+        sources = then.sources if then else {}
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
             self._report.note_beside(own, str(to))

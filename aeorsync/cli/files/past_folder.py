@@ -33,7 +33,7 @@ class PastFolder:
     changes: dict[str, MomentChange] = field(default_factory=dict)
     unknown: list[str] = field(default_factory=list)
     private: list[str] = field(default_factory=list)
-    places: dict[str, tuple[str, str]] = field(default_factory=dict)
+    sources: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     async def ask(self, client: BaseClient) -> None:
         """Fetch the current differences. Stops early if the path was not a folder."""
@@ -65,7 +65,7 @@ class PastFolder:
         for listed, state in found.items():
             if state.version:
                 path = scope.absolute(listed)
-                self.places[path] = path, strip_mark(state.version)
+                self.sources[path] = path, strip_mark(state.version)
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
                 report.problems.append(
@@ -89,7 +89,7 @@ class PastFolder:
             else:
                 source = change.was_at or path, change.version
                 found[inside] = state_of(await client.stat(source[0], version=source[1]))
-                self.places[path] = source
+                self.sources[path] = source
 
 
 async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None:
