@@ -86,14 +86,14 @@ class _Uploader:
     """Carries out one ``aeorsync put``."""
 
     def __init__(self, options: WriteOptions, report: TransferReport, progress: ProgressBar) -> None:
-        self._wish = options
+        self._options = options
         self._report = report
         self._shown = progress
 
     async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Upload each source to its destination on the server."""
         private = as_private(client)
-        if private and (self._wish.fork or self._wish.content_type):
+        if private and (self._options.fork or self._options.content_type):
             text = "--fork and --type cannot be used in it; nothing was changed"
             raise CommandError(f"{private.root} is private: {text}", Exit.USAGE)
         if not private and len(sources) == 1 and sources[0] != _STDIN:
@@ -117,7 +117,7 @@ class _Uploader:
     async def _kind(self, client: BaseClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
         try:
-            return (await client.stat(path, fork=self._wish.fork)).kind
+            return (await client.stat(path, fork=self._options.fork)).kind
         except NotFoundError:
             return None
 
@@ -157,15 +157,15 @@ class _Uploader:
                 jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
         for folder, names in beside.items():
             await self._load(
-                client, await bridge.run(SourceFolder, folder, path, self._wish, names)
+                client, await bridge.run(SourceFolder, folder, path, self._options, names)
             )
         await run_jobs(jobs, self._report, raise_errors=False)
 
     # Many files
 
     async def _folder(self, client: BaseClient, source: Path, path: str) -> None:
-        contents = await bridge.run(SourceFolder, source, path, self._wish)
-        if not (contents.gives or contents.problems or self._wish.fork):
+        contents = await bridge.run(SourceFolder, source, path, self._options)
+        if not (contents.gives or contents.problems or self._options.fork):
             await client.mkdir(path)
         beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
@@ -178,7 +178,7 @@ class _Uploader:
         """Store the contents of a local folder, as far as possible."""
         if not as_private(client):
             await self._leave_private(client, contents)
-        if self._wish.fork is not None:
+        if self._options.fork is not None:
             # A batch can only be committed to the present state, not to a fork.
             jobs = []
             for upload in contents.gives:
@@ -191,7 +191,7 @@ class _Uploader:
                     )
             await run_jobs(jobs, self._report, raise_errors=False)
         elif contents.gives:
-            if self._wish.base is not None:
+            if self._options.base is not None:
                 contents.taken = await self._taken(client, contents)
             async with open_root(contents.folder, _UNUSED_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._shown)
@@ -228,7 +228,7 @@ class _Uploader:
         return path, partial(self._send, client, source, path)
 
     async def _send(self, client: BaseClient, source: Path, path: str) -> None:
-        options = self._wish
+        options = self._options
         try:
             written = await client.put(
                 parse(path),
