@@ -88,7 +88,7 @@ class _Uploader:
     def __init__(self, options: WriteOptions, report: TransferReport, progress: ProgressBar) -> None:
         self._options = options
         self._report = report
-        self._shown = progress
+        self._progress = progress
 
     async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Upload each source to its destination on the server."""
@@ -194,7 +194,7 @@ class _Uploader:
             if self._options.base is not None:
                 contents.taken = await self._taken(client, contents)
             async with open_root(contents.folder, _UNUSED_TAG, client) as root:
-                batch = BatchTransfer(client, root, contents.scope, self._report, self._shown)
+                batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)
         self._report.problems += contents.problems.items()
 
@@ -224,7 +224,7 @@ class _Uploader:
 
     def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> Job:
         if source != _STDIN and source.is_file():
-            self._shown.expect(source.stat().st_size)
+            self._progress.expect(source.stat().st_size)
         return path, partial(self._send, client, source, path)
 
     async def _send(self, client: BaseClient, source: Path, path: str) -> None:
@@ -237,7 +237,7 @@ class _Uploader:
                 base=options.base,
                 on_conflict="keep" if options.base is None else "refuse",
                 fork=options.fork,
-                progress=self._shown.told(path),
+                progress=self._progress.told(path),
             )
         except PreconditionError as error:
             raise PreconditionError(f"{path} exists on the server; it was left alone") from error
