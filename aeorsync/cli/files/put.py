@@ -98,7 +98,7 @@ class _Uploader:
             raise CommandError(f"{private.root} is private: {text}", Exit.USAGE)
         if not private and len(sources) == 1 and sources[0] != _STDIN:
             require_not_private(sources[0], f"{to.path} is not in a private folder on the node")
-        kind = await self._kind(client, to.path)
+        kind = await self._remote_kind(client, to.path)
         if len(sources) > 1:
             self._require_folder(to.path, kind)
             await self._upload_into_folder(client, sources, to.path)
@@ -114,7 +114,7 @@ class _Uploader:
                 [self._make_upload_job(client, sources[0], target)], self._report, raise_errors=True
             )
 
-    async def _kind(self, client: BaseClient, path: str) -> str | None:
+    async def _remote_kind(self, client: BaseClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
         try:
             return (await client.stat(path, fork=self._options.fork)).kind
@@ -170,7 +170,7 @@ class _Uploader:
         beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
         is_its = any(upload.path == own for upload in contents.gives)
-        if not is_its and await self._kind(client, beside) == "directory":
+        if not is_its and await self._remote_kind(client, beside) == "directory":
             self._report.note_beside(own, path)
         await self._load(client, contents)
 
