@@ -104,7 +104,7 @@ class _Uploader:
             await self._upload_into_folder(client, sources, to.path)
         elif sources[0] != _STDIN and sources[0].is_dir():
             self._require_folder(to.path, kind)
-            await self._folder(client, sources[0], to.path)
+            await self._upload_folder(client, sources[0], to.path)
         else:
             is_into = to.is_folder or kind == "directory"
             target = _destination_path(to.path, sources[0]) if is_into else to.path
@@ -151,7 +151,7 @@ class _Uploader:
                 if not as_private(client) and target in await unshown_roots(client, path):
                     self._report.problems.append((target, _UNSHOWN))
                 else:
-                    await self._folder(client, source, target)
+                    await self._upload_folder(client, source, target)
             else:
                 # A pipe that the user names is read like a file.
                 jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
@@ -163,7 +163,7 @@ class _Uploader:
 
     # Many files
 
-    async def _folder(self, client: BaseClient, source: Path, path: str) -> None:
+    async def _upload_folder(self, client: BaseClient, source: Path, path: str) -> None:
         contents = await bridge.run(SourceFolder, source, path, self._options)
         if not (contents.gives or contents.problems or self._options.fork):
             await client.mkdir(path)
