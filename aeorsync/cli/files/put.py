@@ -156,7 +156,7 @@ class _Uploader:
                 # A pipe that the user names is read like a file.
                 jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
         for folder, names in beside.items():
-            await self._load(
+            await self._upload_contents(
                 client, await bridge.run(SourceFolder, folder, path, self._options, names)
             )
         await run_jobs(jobs, self._report, raise_errors=False)
@@ -172,9 +172,9 @@ class _Uploader:
         is_its = any(upload.path == own for upload in contents.gives)
         if not is_its and await self._remote_kind(client, beside) == "directory":
             self._report.note_beside(own, path)
-        await self._load(client, contents)
+        await self._upload_contents(client, contents)
 
-    async def _load(self, client: BaseClient, contents: SourceFolder) -> None:
+    async def _upload_contents(self, client: BaseClient, contents: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
         if not as_private(client):
             await self._leave_private(client, contents)
