@@ -177,7 +177,7 @@ class _Uploader:
     async def _upload_contents(self, client: BaseClient, contents: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
         if not as_private(client):
-            await self._leave_private(client, contents)
+            await self._skip_private_folders(client, contents)
         if self._options.fork is not None:
             # A batch can only be committed to the present state, not to a fork.
             jobs = []
@@ -198,7 +198,7 @@ class _Uploader:
                 await batch.execute_plan(push, contents.plan)
         self._report.problems += contents.problems.items()
 
-    async def _leave_private(self, client: BaseClient, contents: SourceFolder) -> None:
+    async def _skip_private_folders(self, client: BaseClient, contents: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = contents.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in contents.gives)
