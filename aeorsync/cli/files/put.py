@@ -192,7 +192,7 @@ class _Uploader:
             await run_jobs(jobs, self._report, raise_errors=False)
         elif contents.gives:
             if self._options.base is not None:
-                contents.taken = await self._taken(client, contents)
+                contents.taken = await self._find_existing_paths(client, contents)
             async with open_root(contents.folder, _UNUSED_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)
@@ -213,7 +213,7 @@ class _Uploader:
             for root in await unshown_roots(client, absolute("")):
                 contents.leave_out(contents.scope.relative(root) or "", _UNSHOWN)
 
-    async def _taken(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
+    async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
         if len(contents.gives) > _FEW:
             return await list_remote_folder(client, contents.scope)
