@@ -225,9 +225,9 @@ class _Uploader:
     def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> Job:
         if source != _STDIN and source.is_file():
             self._progress.expect(source.stat().st_size)
-        return path, partial(self._send, client, source, path)
+        return path, partial(self._upload_file, client, source, path)
 
-    async def _send(self, client: BaseClient, source: Path, path: str) -> None:
+    async def _upload_file(self, client: BaseClient, source: Path, path: str) -> None:
         options = self._options
         try:
             written = await client.put(
