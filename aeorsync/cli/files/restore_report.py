@@ -89,7 +89,7 @@ class RestoreFailures:
         ]
         return {"complete": not self, "not_restored": rows}
 
-    def require_none(self, where: ServerPath) -> None:
+    def raise_if_any(self, where: ServerPath) -> None:
         """Raise `CommandError` if anything was not restored; it has been listed."""
         if self:
             paths = count(len(self.on_server) + len(self.on_disk) + len(self.private), "path")

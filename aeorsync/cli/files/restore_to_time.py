@@ -77,7 +77,7 @@ def restore_to_time(
     else:
         say(_summary(target, moment, done, failures), *failures.lines(), *undo)
         say(*target.other_copies_lines("--at", exact_time(moment)))
-    failures.require_none(where)
+    failures.raise_if_any(where)
 
 
 async def _differences(client: BaseClient, path: str, moment: int) -> Restored:

@@ -55,7 +55,7 @@ def restore_version(
         say(_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
         say(*target.other_copies_lines(*source))
-    failures.require_none(where)
+    failures.raise_if_any(where)
 
 
 async def _require_source(

@@ -77,7 +77,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
         say(*_summary(target, done, failures), *failures.lines(), *hint)
-    failures.require_none(where)
+    failures.raise_if_any(where)
 
 
 def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
