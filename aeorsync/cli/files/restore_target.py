@@ -34,7 +34,7 @@ class RestoreTarget:
         self.where = where
         self.folder: LocalFolder | None = None
         self.before = Comparison()
-        self.changed_here = 0
+        self.local_change_count = 0
         self._synced = find_folder(where)
         self._unusable: str | None = None
         self._was_on_disk = self._synced is not None and self._synced.has(where.path)
@@ -124,4 +124,4 @@ class RestoreTarget:
             yield from command_lines("only the server was restored; to restore this disk", command)
 
     def _count(self, outcome: "Outcome") -> None:
-        self.changed_here += outcome.downloaded + outcome.deleted_local
+        self.local_change_count += outcome.downloaded + outcome.deleted_local

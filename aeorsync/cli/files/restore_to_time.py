@@ -72,7 +72,7 @@ def restore_to_time(
         target.apply(failures, undo)
     failures.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
     if as_json:
-        fields = {"path": where.path, "dry_run": False, "changed_here": target.changed_here}
+        fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         say_json({**to_json(done), **fields, **failures.as_json()})
     else:
         say(_summary(target, moment, done, failures), *failures.lines(), *undo)
@@ -199,10 +199,10 @@ def _summary(
     name, at = name_of(where), format_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"
     if target.folder is not None:
-        changed += f" on the server, {target.changed_here:,} on this disk"
+        changed += f" on the server, {target.local_change_count:,} on this disk"
     if failures:
         return Text(f"{name} is not as it was {at}: {changed}")
-    if not (done.changed or target.changed_here):
+    if not (done.changed or target.local_change_count):
         return Text(f"{name} is as it was {at}")
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
         return Text(

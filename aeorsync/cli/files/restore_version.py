@@ -49,7 +49,7 @@ def restore_version(
         kept = [one.version for one in done.kept]
         fields = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
         private = {"private": done.private} if done.private else {}
-        local_fields = {"changed_here": target.changed_here}
+        local_fields = {"changed_here": target.local_change_count}
         say_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
         say(_summary(target, done, failures), *failures.lines(), *undo)
@@ -73,7 +73,7 @@ async def _require_source(
 
 def _summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
     name = name_of(target.where)
-    if not (done.changed or target.changed_here or failures):
+    if not (done.changed or target.local_change_count or failures):
         return Text(f"{name} is as it was already")
     state = "is not fully restored" if failures else "is back"
     kept_as = (

@@ -62,7 +62,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         failures = RestoreFailures(reasons, private=done.private)
         target.refill(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
-    if isinstance(found, _NotDeleted) and not (target.changed_here or failures):
+    if isinstance(found, _NotDeleted) and not (target.local_change_count or failures):
         reason = found.error.told or found.error.message
         if hint:
             say(*hint, err=True)
@@ -73,7 +73,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         fields = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
         lists = {"paths": done.paths, "taken": done.taken}
         private = {"private": done.private} if done.private else {}
-        here = {"changed_here": target.changed_here}
+        here = {"changed_here": target.local_change_count}
         say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
         say(*_summary(target, done, failures), *failures.lines(), *hint)
@@ -213,11 +213,11 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
 
 def _summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
     name = name_of(target.where)
-    changed = max(done.changed, target.changed_here)
+    changed = max(done.changed, target.local_change_count)
     if not changed:
         return []
     if failures.on_disk:
-        here = f"{target.changed_here:,} on this disk"
+        here = f"{target.local_change_count:,} on this disk"
         return [Text(f"restored in {name}: {count(done.changed, 'path')} on the server, {here}")]
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
     if target.is_back_on_disk or (is_itself and not done.private):
