@@ -36,17 +36,17 @@ class RestoreTarget:
         self.before = Comparison()
         self.local_change_count = 0
         self._synced = find_folder(where)
-        self._unusable: str | None = None
+        self._unusable_reason: str | None = None
         self._was_on_disk = self._synced is not None and self._synced.has(where.path)
         if where.local is None:
             return
         if self._synced is None:
-            self._unusable = "it was never synced. Sync it, then run this command again"
+            self._unusable_reason = "it was never synced. Sync it, then run this command again"
             return
         try:
             self.before = self._synced.compare()
         except FolderUnusableError as error:
-            self._unusable = error.message
+            self._unusable_reason = error.message
         else:
             self.folder = self._synced
 
@@ -109,8 +109,8 @@ class RestoreTarget:
 
     def add_unusable(self, failures: RestoreFailures) -> None:
         """Add the local path to ``failures`` if nothing can be restored on the disk."""
-        if self._unusable is not None:
-            failures.on_disk[str(self.where.local)] = self._unusable
+        if self._unusable_reason is not None:
+            failures.on_disk[str(self.where.local)] = self._unusable_reason
 
     def other_copies_lines(self, *options: str) -> Iterator[Text]:
         """Yield how to restore the synced folders on this disk that the command has left out."""
