@@ -51,7 +51,7 @@ class RestoreTarget:
             self.folder = self._synced
 
     @property
-    def is_back_on_disk(self) -> bool:
+    def is_restored_on_disk(self) -> bool:
         """Whether the path itself was missing on the disk, and is there now."""
         folder = self.folder
         return folder is not None and not self._was_on_disk and folder.has(self.where.path)

@@ -220,7 +220,7 @@ def _summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) 
         here = f"{target.local_change_count:,} on this disk"
         return [Text(f"restored in {name}: {count(done.changed, 'path')} on the server, {here}")]
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
-    if target.is_back_on_disk or (is_itself and not done.private):
+    if target.is_restored_on_disk or (is_itself and not done.private):
         inside = f", with {count(changed - 1, 'path')} in it" if changed > 1 else ""
         return [Text(f"{name} is back{inside}")]
     return [Text(f"restored in {name}: {count(changed, 'path')}")]
