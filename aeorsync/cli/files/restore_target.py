@@ -60,7 +60,7 @@ class RestoreTarget:
         """Return a context in which no other process syncs the folder."""
         return nullcontext() if self.folder is None else self.folder.locked()
 
-    def changes_in(self, folders: Sequence[str]) -> set[str]:
+    def local_changes_in(self, folders: Sequence[str]) -> set[str]:
         """Return the local changes in some folders of the server that a sync would upload."""
         return {
             path
@@ -78,7 +78,7 @@ class RestoreTarget:
         if self.folder is not None:
             if unversioned:  # the user may have changed files during the confirmation prompt
                 self.before = self.folder.compare()
-            self.folder.save(self.changes_in(unversioned))
+            self.folder.save(self.local_changes_in(unversioned))
 
     def apply(self, failures: RestoreFailures, undo: Sequence[Text]) -> None:
         """Make the disk match the server, and add the remaining differences to ``failures``.

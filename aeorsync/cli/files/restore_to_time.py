@@ -139,7 +139,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         return plan, failures
     options, changes = folder.folder, {one.path: one for one in plan.changes}
     local_changes: dict[str, str] = {}
-    unrestorable = dict.fromkeys(target.changes_in(plan.unversioned), _NO_VERSIONS)
+    unrestorable = dict.fromkeys(target.local_changes_in(plan.unversioned), _NO_VERSIONS)
     for path in target.before.planned.keys() - unrestorable.keys():
         local_changes[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
@@ -173,7 +173,7 @@ def _preview_lines(
         folders = join_printable(plan.unversioned)
         text = f"Old versions are not kept in {folders}: changes there are final."
         yield Text(text, "yellow")
-    if unsaved := len(target.changes_in(["/"]) - target.changes_in(plan.unversioned)):
+    if unsaved := len(target.local_changes_in(["/"]) - target.local_changes_in(plan.unversioned)):
         yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")
     yield from expected.lines("cannot be restored")
 
