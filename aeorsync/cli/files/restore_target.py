@@ -95,7 +95,7 @@ class RestoreTarget:
                 raise
         self.add_unusable(failures)
 
-    def refill(self, failures: RestoreFailures) -> None:
+    def download_missing(self, failures: RestoreFailures) -> None:
         """Download the files that are missing on the disk, and add the rest to ``failures``."""
         if self.folder is not None:
             self._count(self.folder.refill(failures.on_server))

@@ -60,7 +60,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
         reasons = dict.fromkeys(done.missing, _NO_CONTENT) | dict.fromkeys(done.taken, _TAKEN)
         failures = RestoreFailures(reasons, private=done.private)
-        target.refill(failures)
+        target.download_missing(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
     if isinstance(found, _NotDeleted) and not (target.local_change_count or failures):
         reason = found.error.told or found.error.message
