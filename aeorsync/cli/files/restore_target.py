@@ -93,7 +93,7 @@ class RestoreTarget:
                 text = "The server was restored, but not this disk: run this command again."
                 say(Text(text), *undo, err=True)
                 raise
-        self.add_unusable(failures)
+        self.record_unusable_folder(failures)
 
     def download_missing(self, failures: RestoreFailures) -> None:
         """Download the files that are missing on the disk, and add the rest to ``failures``."""
@@ -105,9 +105,9 @@ class RestoreTarget:
                 if path in failures.on_server or not self.folder.has(path)
             }
             failures.add_from_disk(self.folder, relevant)
-        self.add_unusable(failures)
+        self.record_unusable_folder(failures)
 
-    def add_unusable(self, failures: RestoreFailures) -> None:
+    def record_unusable_folder(self, failures: RestoreFailures) -> None:
         """Add the local path to ``failures`` if nothing can be restored on the disk."""
         if self._unusable_reason is not None:
             failures.on_disk[str(self.where.local)] = self._unusable_reason

@@ -134,7 +134,7 @@ def _collect_failures(plan: Restored) -> RestoreFailures:
 def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, RestoreFailures]:
     """Add what changes only on the disk to the server's plan; also return what will stay."""
     failures, folder = _collect_failures(plan), target.folder
-    target.add_unusable(failures)
+    target.record_unusable_folder(failures)
     if folder is None:
         return plan, failures
     options, changes = folder.folder, {one.path: one for one in plan.changes}
