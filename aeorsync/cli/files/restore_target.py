@@ -112,7 +112,7 @@ class RestoreTarget:
         if self._unusable_reason is not None:
             failures.on_disk[str(self.where.local)] = self._unusable_reason
 
-    def other_copies_lines(self, *options: str) -> Iterator[Text]:
+    def skipped_folder_hints(self, *options: str) -> Iterator[Text]:
         """Yield how to restore the synced folders on this disk that the command has left out."""
         for inner in () if self.folder is None else self.folder.inner_folders():
             command = path_command("restore", replace(self.where, local=inner), *options)

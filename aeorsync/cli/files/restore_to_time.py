@@ -76,7 +76,7 @@ def restore_to_time(
         say_json({**to_json(done), **fields, **failures.as_json()})
     else:
         say(_summary(target, moment, done, failures), *failures.lines(), *undo)
-        say(*target.other_copies_lines("--at", exact_time(moment)))
+        say(*target.skipped_folder_hints("--at", exact_time(moment)))
     failures.raise_if_any(where)
 
 

@@ -54,7 +54,7 @@ def restore_version(
     else:
         say(_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
-        say(*target.other_copies_lines(*source))
+        say(*target.skipped_folder_hints(*source))
     failures.raise_if_any(where)
 
 
