@@ -87,7 +87,7 @@ class RestoreTarget:
         """
         if self.folder is not None:
             try:
-                self._count(self.folder.apply(failures.on_server))
+                self._count_local_changes(self.folder.apply(failures.on_server))
                 failures.add_from_disk(self.folder, self.folder.check())
             except CommandError:
                 text = "The server was restored, but not this disk: run this command again."
@@ -98,7 +98,7 @@ class RestoreTarget:
     def download_missing(self, failures: RestoreFailures) -> None:
         """Download the files that are missing on the disk, and add the rest to ``failures``."""
         if self.folder is not None:
-            self._count(self.folder.refill(failures.on_server))
+            self._count_local_changes(self.folder.refill(failures.on_server))
             relevant = {
                 path: reason
                 for path, reason in self.folder.check().items()
@@ -123,5 +123,5 @@ class RestoreTarget:
             )
             yield from command_lines("only the server was restored; to restore this disk", command)
 
-    def _count(self, outcome: "Outcome") -> None:
+    def _count_local_changes(self, outcome: "Outcome") -> None:
         self.local_change_count += outcome.downloaded + outcome.deleted_local
