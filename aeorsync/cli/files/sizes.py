@@ -45,7 +45,7 @@ def du(
     """
     where = resolve_path(path, caller)
 
-    async def add_up(client: "BaseClient") -> JsonResponse:
+    async def sum_sizes(client: "BaseClient") -> JsonResponse:
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
         # By name, so that it takes no memory for each file.
@@ -61,7 +61,7 @@ def du(
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
         return {"path": where.path, "size": total[0], "files": total[1], "items": items}
 
-    caller.show(run_on_paths([where], add_up, PrivateCheck.MARKER), _render_size_table)
+    caller.show(run_on_paths([where], sum_sizes, PrivateCheck.MARKER), _render_size_table)
 
 
 def _render_size_table(reply: JsonResponse) -> list[RenderableType]:
