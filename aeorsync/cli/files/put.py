@@ -165,11 +165,11 @@ class _Uploader:
 
     async def _upload_folder(self, client: BaseClient, source: Path, path: str) -> None:
         contents = await bridge.run(SourceFolder, source, path, self._options)
-        if not (contents.gives or contents.problems or self._options.fork):
+        if not (contents.uploads or contents.problems or self._options.fork):
             await client.mkdir(path)
         beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
-        is_its = any(upload.path == own for upload in contents.gives)
+        is_its = any(upload.path == own for upload in contents.uploads)
         if not is_its and await self._remote_kind(client, beside) == "directory":
             self._report.note_beside(own, path)
         await self._upload_contents(client, contents)
@@ -181,7 +181,7 @@ class _Uploader:
         if self._options.fork is not None:
             # A batch can only be committed to the present state, not to a fork.
             jobs = []
-            for upload in contents.gives:
+            for upload in contents.uploads:
                 path = contents.scope.absolute(upload.path)
                 if upload.fingerprint.kind is Kind.FILE:
                     jobs.append(self._make_upload_job(client, contents.folder / upload.path, path))
@@ -190,7 +190,7 @@ class _Uploader:
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
             await run_jobs(jobs, self._report, raise_errors=False)
-        elif contents.gives:
+        elif contents.uploads:
             if self._options.base is not None:
                 contents.taken = await self._find_existing_paths(client, contents)
             async with open_root(contents.folder, _UNUSED_TAG, client) as root:
@@ -201,11 +201,11 @@ class _Uploader:
     async def _skip_private_folders(self, client: BaseClient, contents: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = contents.scope.absolute, PrivateRootFinder(client)
-        has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in contents.gives)
-        if len(contents.gives) > _FEW or has_folders:
+        has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in contents.uploads)
+        if len(contents.uploads) > _FEW or has_folders:
             found = await find_roots_below(client, absolute(""))
         else:
-            paths = [absolute(one.path) for one in contents.gives]
+            paths = [absolute(one.path) for one in contents.uploads]
             found = [path for path in paths if await roots.is_marker(path)]
         for root in found:
             contents.leave_out(contents.scope.relative(root) or "", _PRIVATE)
@@ -215,10 +215,10 @@ class _Uploader:
 
     async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
-        if len(contents.gives) > _FEW:
+        if len(contents.uploads) > _FEW:
             return await list_remote_folder(client, contents.scope)
         absolute = contents.scope.absolute
-        return {upload.path for upload in contents.gives if await client.exists(absolute(upload.path))}
+        return {upload.path for upload in contents.uploads if await client.exists(absolute(upload.path))}
 
     # One file
 

@@ -36,18 +36,18 @@ class SourceFolder:
         self._wish = options
         self._some = only_names
         self._is_private = private_folder_test()
-        self.gives = list(self._scan())
+        self.uploads = list(self._scan())
 
     def leave_out(self, path: str, reason: str) -> None:
         """Remove a path and its contents from the uploads."""
-        rest = [one for one in self.gives if not f"{one.path}/".startswith(f"{path}/")]
-        if len(rest) < len(self.gives):
-            self.gives = rest
+        rest = [one for one in self.uploads if not f"{one.path}/".startswith(f"{path}/")]
+        if len(rest) < len(self.uploads):
+            self.uploads = rest
             self._record_problem(path, reason)
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
-        uploads = self.gives if only is None else [one for one in self._scan() if one.path in only]
+        uploads = self.uploads if only is None else [one for one in self._scan() if one.path in only]
         plan = Plan()
         for upload in uploads:
             if upload.path not in self.taken:
