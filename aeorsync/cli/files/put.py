@@ -192,7 +192,7 @@ class _Uploader:
             await run_jobs(jobs, self._report, raise_errors=False)
         elif contents.uploads:
             if self._options.base is not None:
-                contents.taken = await self._find_existing_paths(client, contents)
+                contents.existing_paths = await self._find_existing_paths(client, contents)
             async with open_root(contents.folder, _UNUSED_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)

@@ -31,7 +31,7 @@ class SourceFolder:
         """Scan the folder, or only the entries in ``only_names``. Symlinks are not followed."""
         self.folder = folder
         self.scope = RemoteScope.from_path(path)
-        self.taken: Container[str] = frozenset()
+        self.existing_paths: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
         self._wish = options
         self._some = only_names
@@ -50,7 +50,7 @@ class SourceFolder:
         uploads = self.uploads if only is None else [one for one in self._scan() if one.path in only]
         plan = Plan()
         for upload in uploads:
-            if upload.path not in self.taken:
+            if upload.path not in self.existing_paths:
                 plan.uploads.append(upload)
             elif upload.fingerprint.kind is not Kind.DIRECTORY:
                 self._record_problem(upload.path, _THERE)
