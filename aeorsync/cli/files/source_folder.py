@@ -33,7 +33,7 @@ class SourceFolder:
         self.scope = RemoteScope.from_path(path)
         self.existing_paths: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
-        self._wish = options
+        self._options = options
         self._some = only_names
         self._is_private = private_folder_test()
         self.uploads = list(self._scan())
@@ -98,7 +98,7 @@ class SourceFolder:
             yield from self._inside(local_path, path)
 
     def _give(self, path: str, fingerprint: Fingerprint, target: str) -> Upload:
-        base, is_file = self._wish.base, fingerprint.kind is Kind.FILE
+        base, is_file = self._options.base, fingerprint.kind is Kind.FILE
         return Upload(
             path,
             fingerprint,
@@ -108,7 +108,7 @@ class SourceFolder:
             None,
             is_unread=is_file,
             fails_on_conflict=base is not None,
-            media_type=self._wish.content_type if is_file else None,
+            media_type=self._options.content_type if is_file else None,
         )
 
     def _record_problem(self, path: str, reason: str) -> None:
