@@ -34,7 +34,7 @@ class SourceFolder:
         self.existing_paths: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
         self._options = options
-        self._some = only_names
+        self._only_names = only_names
         self._is_private = private_folder_test()
         self.uploads = list(self._scan())
 
@@ -57,10 +57,10 @@ class SourceFolder:
         return plan
 
     def _scan(self) -> Iterator[Upload]:
-        if self._some is None:
+        if self._only_names is None:
             yield from self._inside(self.folder, "")
             return
-        for name in sorted(self._some):
+        for name in sorted(self._only_names):
             yield from self._entry(self.folder / name, name)
 
     def _inside(self, folder: Path, path: str) -> Iterator[Upload]:
@@ -89,7 +89,7 @@ class SourceFolder:
         if fingerprint is None or problem is not None:
             self._record_problem(path, problem or "")
             return
-        is_named = self._some is not None and "/" not in path
+        is_named = self._only_names is not None and "/" not in path
         if fingerprint.kind is Kind.DIRECTORY and not is_named and self._is_private(local_path):
             self._record_problem(path, _PRIVATE)
             return
