@@ -208,10 +208,10 @@ class _Uploader:
             paths = [absolute(one.path) for one in contents.uploads]
             found = [path for path in paths if await roots.is_marker(path)]
         for root in found:
-            contents.leave_out(contents.scope.relative(root) or "", _PRIVATE)
+            contents.skip_path(contents.scope.relative(root) or "", _PRIVATE)
         if has_folders:
             for root in await unshown_roots(client, absolute("")):
-                contents.leave_out(contents.scope.relative(root) or "", _UNSHOWN)
+                contents.skip_path(contents.scope.relative(root) or "", _UNSHOWN)
 
     async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""

@@ -38,7 +38,7 @@ class SourceFolder:
         self._is_private = private_folder_test()
         self.uploads = list(self._scan())
 
-    def leave_out(self, path: str, reason: str) -> None:
+    def skip_path(self, path: str, reason: str) -> None:
         """Remove a path and its contents from the uploads."""
         rest = [one for one in self.uploads if not f"{one.path}/".startswith(f"{path}/")]
         if len(rest) < len(self.uploads):
