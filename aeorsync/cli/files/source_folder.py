@@ -58,12 +58,12 @@ class SourceFolder:
 
     def _scan(self) -> Iterator[Upload]:
         if self._only_names is None:
-            yield from self._inside(self.folder, "")
+            yield from self._scan_directory(self.folder, "")
             return
         for name in sorted(self._only_names):
             yield from self._entry(self.folder / name, name)
 
-    def _inside(self, folder: Path, path: str) -> Iterator[Upload]:
+    def _scan_directory(self, folder: Path, path: str) -> Iterator[Upload]:
         try:
             found = sorted(folder.iterdir(), key=attrgetter("name"))
         except OSError as error:
@@ -95,7 +95,7 @@ class SourceFolder:
             return
         yield self._give(path, fingerprint, target)
         if fingerprint.kind is Kind.DIRECTORY:
-            yield from self._inside(local_path, path)
+            yield from self._scan_directory(local_path, path)
 
     def _give(self, path: str, fingerprint: Fingerprint, target: str) -> Upload:
         base, is_file = self._options.base, fingerprint.kind is Kind.FILE
