@@ -61,7 +61,7 @@ class SourceFolder:
             yield from self._scan_directory(self.folder, "")
             return
         for name in sorted(self._only_names):
-            yield from self._entry(self.folder / name, name)
+            yield from self._scan_entry(self.folder / name, name)
 
     def _scan_directory(self, folder: Path, path: str) -> Iterator[Upload]:
         try:
@@ -71,9 +71,9 @@ class SourceFolder:
             return
         for local_path in found:
             if not temp_names.is_temp(local_path.name):
-                yield from self._entry(local_path, join(path, local_path.name))
+                yield from self._scan_entry(local_path, join(path, local_path.name))
 
-    def _entry(self, local_path: Path, path: str) -> Iterator[Upload]:
+    def _scan_entry(self, local_path: Path, path: str) -> Iterator[Upload]:
         problem = names.path_error(self.scope.absolute(path)[1:])
         try:
             fingerprint = Fingerprint.from_stat(local_path.lstat())
