@@ -93,11 +93,11 @@ class SourceFolder:
         if fingerprint.kind is Kind.DIRECTORY and not is_named and self._is_private(local_path):
             self._record_problem(path, _PRIVATE)
             return
-        yield self._give(path, fingerprint, target)
+        yield self._make_upload(path, fingerprint, target)
         if fingerprint.kind is Kind.DIRECTORY:
             yield from self._scan_directory(local_path, path)
 
-    def _give(self, path: str, fingerprint: Fingerprint, target: str) -> Upload:
+    def _make_upload(self, path: str, fingerprint: Fingerprint, target: str) -> Upload:
         base, is_file = self._options.base, fingerprint.kind is Kind.FILE
         return Upload(
             path,
