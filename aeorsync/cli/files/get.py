@@ -150,13 +150,13 @@ class _Downloader:
 
             def make_plan(only: Collection[str] | None) -> Plan:
                 found = target_folder.plan(only)
-                self._progress.expect(0 if only else sum(target_folder.alone.values()))
+                self._progress.expect(0 if only else sum(target_folder.separate_downloads.values()))
                 return found
 
             batch = BatchTransfer(client, root, scope, self._report, self._progress)
             await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
             jobs: list[Job] = []
-            for inside in target_folder.alone:
+            for inside in target_folder.separate_downloads:
                 path = scope.absolute(inside)
                 location, version = sources.get(path, (path, self._source.version))
                 state = replace(self._source, version=version)

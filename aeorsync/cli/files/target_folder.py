@@ -71,7 +71,7 @@ class TargetFolder:
         force: bool,
     ) -> None:
         """Prepare to download the entries in ``found``."""
-        self.alone: dict[str, int] = {}
+        self.separate_downloads: dict[str, int] = {}
         self._root = root
         self._scope = scope
         self._flaws = {
@@ -108,7 +108,7 @@ class TargetFolder:
                     continue
                 # Without its version, neither its chunks nor its mode are known yet.
                 if remote.kind == Kind.FILE and (remote.size > LARGE or not remote.version):
-                    self.alone[path] = remote.size
+                    self.separate_downloads[path] = remote.size
                 else:
                     plan.downloads.append(download)
         return plan
