@@ -74,12 +74,12 @@ class TargetFolder:
         self.separate_downloads: dict[str, int] = {}
         self._root = root
         self._scope = scope
-        self._flaws = {
+        self._unsafe_paths = {
             path: problem
             for path, remote in found.items()
             if (problem := _unsafe_path_reason(path, remote))
         }
-        self._found = {**_ancestor_folder_states(found.keys() - self._flaws.keys()), **found}
+        self._found = {**_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()), **found}
         self._report = report
         self._force = force
         self._closed: set[str] = set()
@@ -115,8 +115,8 @@ class TargetFolder:
 
     def _take(self, parents: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
-        if path in self._flaws:
-            self._skip_with_problem(path, f"{self._flaws[path]} It stays on the server.")
+        if path in self._unsafe_paths:
+            self._skip_with_problem(path, f"{self._unsafe_paths[path]} It stays on the server.")
             return None
         folder, name = local.parent(path), local.name(path)
         seen = parents.open_parent(path).stat(name) if name in self._names_in(folder) else None
@@ -171,7 +171,7 @@ class TargetFolder:
         folders = {path for path, remote in self._found.items() if remote.kind == Kind.DIRECTORY}
         left = [
             local.join(folder, name)
-            for folder in {"", *folders} - self._flaws.keys()
+            for folder in {"", *folders} - self._unsafe_paths.keys()
             for name in self._names_in(folder)
             if (temp := temp_names.parse(name)) is not None and temp.tag == self._root.tag
         ]
