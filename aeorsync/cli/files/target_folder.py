@@ -79,7 +79,7 @@ class TargetFolder:
             for path, remote in found.items()
             if (problem := _unsafe_path_reason(path, remote))
         }
-        self._found = {**_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()), **found}
+        self._remote_entries = {**_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()), **found}
         self._report = report
         self._force = force
         self._closed: set[str] = set()
@@ -93,9 +93,9 @@ class TargetFolder:
             if only is None:
                 self._delete_stale_temp_files()
             for path in sorted(
-                self._found if only is None else only, key=lambda path: path.split("/")
+                self._remote_entries if only is None else only, key=lambda path: path.split("/")
             ):
-                remote = self._found[path]
+                remote = self._remote_entries[path]
                 if local.parent(path) in self._closed:
                     self._closed.add(path)
                     continue
@@ -168,7 +168,7 @@ class TargetFolder:
                 fcntl.flock(top.handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError:
                 return
-        folders = {path for path, remote in self._found.items() if remote.kind == Kind.DIRECTORY}
+        folders = {path for path, remote in self._remote_entries.items() if remote.kind == Kind.DIRECTORY}
         left = [
             local.join(folder, name)
             for folder in {"", *folders} - self._unsafe_paths.keys()
