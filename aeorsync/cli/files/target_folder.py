@@ -82,7 +82,7 @@ class TargetFolder:
         self._remote_entries = {**_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()), **found}
         self._report = report
         self._force = force
-        self._closed: set[str] = set()
+        self._skipped_paths: set[str] = set()
         self._inside: dict[str, set[str]] = {}
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
@@ -96,8 +96,8 @@ class TargetFolder:
                 self._remote_entries if only is None else only, key=lambda path: path.split("/")
             ):
                 remote = self._remote_entries[path]
-                if local.parent(path) in self._closed:
-                    self._closed.add(path)
+                if local.parent(path) in self._skipped_paths:
+                    self._skipped_paths.add(path)
                     continue
                 try:
                     download = self._take(parents, path, remote)
@@ -143,7 +143,7 @@ class TargetFolder:
         return None if self._force else "exists here; it was left alone (--force replaces files)"
 
     def _skip_with_problem(self, path: str, reason: str) -> None:
-        self._closed.add(path)
+        self._skipped_paths.add(path)
         self._report.problems.append((self._scope.absolute(path), reason))
 
     def _names_in(self, folder: str) -> set[str]:
