@@ -83,12 +83,12 @@ class TargetFolder:
         self._report = report
         self._force = force
         self._skipped_paths: set[str] = set()
-        self._inside: dict[str, set[str]] = {}
+        self._names_by_folder: dict[str, set[str]] = {}
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the downloads that are made in batches, for the paths in ``only`` or for all."""
         plan = Plan()
-        self._inside.clear()
+        self._names_by_folder.clear()
         with ParentDirectoryCache(self._root) as parents:
             if only is None:
                 self._delete_stale_temp_files()
@@ -148,7 +148,7 @@ class TargetFolder:
 
     def _names_in(self, folder: str) -> set[str]:
         """Return the names in a local folder; none if it does not exist yet."""
-        found = self._inside.get(folder)
+        found = self._names_by_folder.get(folder)
         if found is None:
             found = set()
             with (
@@ -157,7 +157,7 @@ class TargetFolder:
                 os.scandir(here.handle) as entries,
             ):
                 found.update(entry.name for entry in entries)
-            self._inside[folder] = found
+            self._names_by_folder[folder] = found
         return found
 
     def _delete_stale_temp_files(self) -> None:
