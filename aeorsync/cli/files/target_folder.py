@@ -100,7 +100,7 @@ class TargetFolder:
                     self._skipped_paths.add(path)
                     continue
                 try:
-                    download = self._take(parents, path, remote)
+                    download = self._plan_download(parents, path, remote)
                 except AeorError as error:
                     self._skip_with_problem(path, error.message)
                     continue
@@ -113,7 +113,7 @@ class TargetFolder:
                     plan.downloads.append(download)
         return plan
 
-    def _take(self, parents: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
+    def _plan_download(self, parents: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
         if path in self._unsafe_paths:
             self._skip_with_problem(path, f"{self._unsafe_paths[path]} It stays on the server.")
