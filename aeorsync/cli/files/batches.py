@@ -165,12 +165,12 @@ class BatchTransfer:
         match event:
             case Progress():
                 self._steps += 1
-                text = count(len(self._report.moved), "file")
+                text = count(len(self._report.transferred), "file")
                 large = (*self._transfers.uploads, *self._transfers.downloads)
                 self._progress.at(text, self._bytes_done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
-                    self._report.moved.append(self._scope.absolute(path))
+                    self._report.transferred.append(self._scope.absolute(path))
                     self._report.size += size
                     self._bytes_done += size
             case _:

@@ -237,7 +237,7 @@ class _Downloader:
             raise BusyError(f"another process is already fetching {shown}") from error
         except OSError as error:
             raise OSError(error.errno, error.strerror, str(shown)) from error
-        self._report.moved.append(path)
+        self._report.transferred.append(path)
         self._report.size += got.size
 
 

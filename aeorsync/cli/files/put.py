@@ -244,7 +244,7 @@ class _Uploader:
         except NotFoundError as error:
             text = f"{path}: this key may not write there, or there is no such fork"
             raise NotFoundError(text) from error
-        self._report.moved.append(path)
+        self._report.transferred.append(path)
         self._report.size += written.size
 
 

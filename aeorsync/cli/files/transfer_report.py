@@ -52,7 +52,7 @@ class TransferReport:
         exit_code: The command's exit code if there are problems.
     """
 
-    moved: list[str] = field(default_factory=list)
+    transferred: list[str] = field(default_factory=list)
     skipped: int = 0
     size: int = 0
     problems: list[tuple[str, str]] = field(default_factory=list)
@@ -78,11 +78,11 @@ class TransferReport:
         """
         if as_json:
             problems = [{"path": path, "error": reason} for path, reason in self.problems]
-            fields = {"files": self.moved, "skipped": self.skipped, "bytes": self.size}
+            fields = {"files": self.transferred, "skipped": self.skipped, "bytes": self.size}
             say_json({**fields, "problems": problems})
         elif not is_quiet and console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
-            text = f"{count(len(self.moved), 'file')} {verb}{same}, {size(self.size)}"
+            text = f"{count(len(self.transferred), 'file')} {verb}{same}, {size(self.size)}"
             say(Text(text, "dim"), err=True)
         for note in self.notes:
             say(Text(f"note: {note}", "yellow"), err=True)

@@ -157,7 +157,7 @@ class _Decryptor:
                     raise ConflictError(flaw)
                 else:
                     os.symlink(seal.target, own, dir_fd=folder)
-        self._report.moved.append(path)
+        self._report.transferred.append(path)
         self._report.size += seal.size
 
     @contextmanager
