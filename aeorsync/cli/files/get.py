@@ -170,7 +170,7 @@ class _Downloader:
         for inside, state in list(found.items()):
             if problem := Marked.parse(state.version).flaw:
                 del found[inside]
-                self._report.note_forged(scope.absolute(inside), f"forged: {problem}")
+                self._report.record_forged(scope.absolute(inside), f"forged: {problem}")
 
     async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""

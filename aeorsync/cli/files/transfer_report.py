@@ -59,7 +59,7 @@ class TransferReport:
     notes: list[str] = field(default_factory=list)
     exit_code: int = Exit.FAILED
 
-    def note_forged(self, path: str, reason: str) -> None:
+    def record_forged(self, path: str, reason: str) -> None:
         """Record a file in a private folder that was skipped because authentication failed."""
         self.problems.append((path, reason))
         self.exit_code = Exit.PROBLEMS
@@ -177,7 +177,7 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors:
             if raise_errors:
                 raise
             if isinstance(error, ForgedError):
-                report.note_forged(path, error_text(error).removeprefix(f"{path} is "))
+                report.record_forged(path, error_text(error).removeprefix(f"{path} is "))
             else:
                 report.problems.append((path, error_text(error)))
         finally:

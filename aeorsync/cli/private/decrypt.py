@@ -133,7 +133,7 @@ class _Decryptor:
                     with _open_folder(name, source) as inner:
                         self.walk(inner, f"{hidden}/")
             except ForgedError as error:
-                self._report.note_forged(path, f"forged: {error.message}")
+                self._report.record_forged(path, f"forged: {error.message}")
             except (AeorError, OSError) as error:
                 why = error.strerror if isinstance(error, OSError) else error.message
                 self._report.problems.append((path, why or str(error)))
