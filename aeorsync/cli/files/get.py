@@ -142,7 +142,7 @@ class _Downloader:
         sources = then.sources if then else {}
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
-            self._report.note_beside(own, str(to))
+            self._report.warn_of_same_name_folder(own, str(to))
         async with open_root(to, await bridge.run(create_target_folder, to, path), client) as root:
             target_folder = await bridge.run(
                 TargetFolder, root, scope, found, self._report, force=self._force

@@ -171,7 +171,7 @@ class _Uploader:
         own = beside.rpartition("/")[2]
         is_its = any(upload.path == own for upload in contents.uploads)
         if not is_its and await self._remote_kind(client, beside) == "directory":
-            self._report.note_beside(own, path)
+            self._report.warn_of_same_name_folder(own, path)
         await self._upload_contents(client, contents)
 
     async def _upload_contents(self, client: BaseClient, contents: SourceFolder) -> None:

@@ -64,7 +64,7 @@ class TransferReport:
         self.problems.append((path, reason))
         self.exit_code = Exit.PROBLEMS
 
-    def note_beside(self, own: str, target: str) -> None:
+    def warn_of_same_name_folder(self, own: str, target: str) -> None:
         """Note that a folder's contents went to ``target``, not to the folder of that name in it."""
         target = target.rstrip("/")
         text = f"the contents of {own} went directly into {target or '/'}; {target}/{own} is unchanged"
