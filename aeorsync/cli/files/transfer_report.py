@@ -104,7 +104,7 @@ class ProgressBar:
         self._task = progress.add_task("", total=None)
         self._total = 0
         self._done: dict[str, int] = {}
-        self._bulk = 0
+        self._batch_bytes = 0
 
     def expect(self, more: int) -> None:
         """Add bytes to the expected total."""
@@ -115,8 +115,8 @@ class ProgressBar:
     def at(self, text: str, done: int) -> None:
         """Show that ``done`` bytes of a batch of files are transferred."""
         self._progress.start()
-        self._progress.update(self._task, advance=done - self._bulk, description=text)
-        self._bulk = done
+        self._progress.update(self._task, advance=done - self._batch_bytes, description=text)
+        self._batch_bytes = done
 
     def told(self, name: str) -> Callable[[int, int | None], None]:
         """Return a callback for the progress of one file."""
