@@ -125,7 +125,7 @@ class BatchTransfer:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
-        self._progress.expect(_size(plan))
+        self._progress.add_to_total(_size(plan))
         arrived = frozenset[str]()
         tries: Counter[str] = Counter()
         while True:

@@ -125,7 +125,7 @@ class _Downloader:
                 await self._download_folder(client, one.path, to)
                 continue
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
-            self._progress.expect(entry.size)
+            self._progress.add_to_total(entry.size)
             files.append((one.path, partial(self._download_named_file, client, state, entry, to)))
         await run_jobs(files, self._report, raise_errors=is_one)
 
@@ -150,7 +150,7 @@ class _Downloader:
 
             def make_plan(only: Collection[str] | None) -> Plan:
                 found = target_folder.plan(only)
-                self._progress.expect(0 if only else sum(target_folder.separate_downloads.values()))
+                self._progress.add_to_total(0 if only else sum(target_folder.separate_downloads.values()))
                 return found
 
             batch = BatchTransfer(client, root, scope, self._report, self._progress)

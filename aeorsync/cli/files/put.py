@@ -224,7 +224,7 @@ class _Uploader:
 
     def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> Job:
         if source != _STDIN and source.is_file():
-            self._progress.expect(source.stat().st_size)
+            self._progress.add_to_total(source.stat().st_size)
         return path, partial(self._upload_file, client, source, path)
 
     async def _upload_file(self, client: BaseClient, source: Path, path: str) -> None:

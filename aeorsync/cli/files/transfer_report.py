@@ -106,7 +106,7 @@ class ProgressBar:
         self._done: dict[str, int] = {}
         self._batch_bytes = 0
 
-    def expect(self, more: int) -> None:
+    def add_to_total(self, more: int) -> None:
         """Add bytes to the expected total."""
         self._progress.start()
         self._total += more
