@@ -167,7 +167,7 @@ class BatchTransfer:
                 self._steps += 1
                 text = count(len(self._report.transferred), "file")
                 large = (*self._transfers.uploads, *self._transfers.downloads)
-                self._progress.at(text, self._bytes_done + sum(one.bytes_done for one in large))
+                self._progress.update_batch(text, self._bytes_done + sum(one.bytes_done for one in large))
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
                     self._report.transferred.append(self._scope.absolute(path))

@@ -112,7 +112,7 @@ class ProgressBar:
         self._total += more
         self._progress.update(self._task, total=self._total)
 
-    def at(self, text: str, done: int) -> None:
+    def update_batch(self, text: str, done: int) -> None:
         """Show that ``done`` bytes of a batch of files are transferred."""
         self._progress.start()
         self._progress.update(self._task, advance=done - self._batch_bytes, description=text)
