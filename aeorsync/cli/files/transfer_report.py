@@ -168,7 +168,7 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors:
     """
     free = asyncio.Semaphore(MAX_CONCURRENT)
 
-    async def one(path: str, job: Callable[[], Awaitable[None]]) -> None:
+    async def run_job(path: str, job: Callable[[], Awaitable[None]]) -> None:
         try:
             await job()
         except (UnavailableError, UnauthorizedError, DeniedError):
@@ -187,7 +187,7 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors:
         async with asyncio.TaskGroup() as group:
             for path, job in jobs:
                 await free.acquire()
-                group.create_task(one(path, job))
+                group.create_task(run_job(path, job))
     except BaseExceptionGroup as group:
         raise _first(group) from group
 
