@@ -135,14 +135,14 @@ async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
 
 
 def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
-    async def bring_back(client: BaseClient) -> Undeleted | _NotDeleted:
+    async def try_undelete(client: BaseClient) -> Undeleted | _NotDeleted:
         try:
             whole = await whole_folders.undelete(client, where.path)
             return whole or await client.undelete(where.path, recursive=True)
         except ConflictError as error:
             return _NotDeleted(error)
 
-    found = run_on_paths([replace(where, is_folder=False)], bring_back, PrivateCheck.WRITE)
+    found = run_on_paths([replace(where, is_folder=False)], try_undelete, PrivateCheck.WRITE)
     if isinstance(found, Undeleted):
         return found
     error = found.error
