@@ -38,7 +38,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
 T = TypeVar("T")
-_WHAT: Final = {
+_CONFLICT_DESCRIPTIONS: Final = {
     "ConcurrentModify": "both edited",
     "ConcurrentCreate": "both created it",
     "ModifyDelete": "edited, and deleted",
@@ -430,7 +430,7 @@ def _render_conflict(conflict: Conflict) -> Iterable[Text]:
 
 def describe_conflict(conflict: Conflict) -> str:
     """Return why a path has several versions, in a few words."""
-    return printable(_WHAT.get(conflict.conflict_type, conflict.conflict_type))
+    return printable(_CONFLICT_DESCRIPTIONS.get(conflict.conflict_type, conflict.conflict_type))
 
 
 def _is_below(path: str, where: ServerPath) -> bool:
