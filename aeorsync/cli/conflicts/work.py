@@ -44,7 +44,7 @@ _CONFLICT_DESCRIPTIONS: Final = {
     "ModifyDelete": "edited, and deleted",
     "FileDirectory": "a file, and a folder",
 }
-_Failed = list[dict[str, str]]
+_Failures = list[dict[str, str]]
 THIS: Final = "this"
 """The keyword for the version that is in the named local file."""
 
@@ -189,12 +189,12 @@ def _on_conflicts(
     *,
     are_globs: bool,
     dry_run: bool = False,
-) -> tuple[list[T], _Failed]:
+) -> tuple[list[T], _Failures]:
     """Apply an action to the selected conflicts. Returns the results and the failures."""
 
-    async def work(client: BaseClient) -> tuple[list[T], _Failed]:
+    async def work(client: BaseClient) -> tuple[list[T], _Failures]:
         done: list[T] = []
-        failed: _Failed = []
+        failed: _Failures = []
         for conflict, where in await _select_conflicts(client, wanted, are_globs=are_globs):
             try:
                 done.append(await act(client, conflict, where))
@@ -229,9 +229,9 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
 
 async def _undo(
     client: BaseClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
-) -> tuple[list[Resolved], _Failed]:
+) -> tuple[list[Resolved], _Failures]:
     done: list[Resolved] = []
-    failed: _Failed = []
+    failed: _Failures = []
     for where in wanted:
         try:
             resolving_version = version or await _current_version(client, where)
@@ -259,7 +259,7 @@ async def _current_version(client: BaseClient, where: ServerPath) -> str:
     return found.version
 
 
-def _report_failures(failed: _Failed, verb: str = "resolved") -> None:
+def _report_failures(failed: _Failures, verb: str = "resolved") -> None:
     """Print each conflict that failed, with the reason.
 
     Raises:
