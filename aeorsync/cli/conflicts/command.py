@@ -85,7 +85,7 @@ def diff(
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     where = _resolve_path(path, server)
-    work.compare(where, old, new or (work.THIS if where.is_copy else "loser"))
+    work.compare(where, old, new or (work.THIS_VERSION if where.is_copy else "loser"))
 
 
 @conflicts.command("resolve", epilog=EPILOG)
@@ -110,7 +110,7 @@ def resolve(
     """Resolve conflicts for everyone. aeorsync restore recovers discarded versions."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    picked = pick or work.THIS
+    picked = pick or work.THIS_VERSION
     _check_pick(picked, paths, are_globs=all_)
     wanted = _resolve_paths(paths, caller)
     work.resolve(wanted, picked, are_globs=all_, dry_run=dry_run, as_json=caller.as_json)

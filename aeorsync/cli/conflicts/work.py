@@ -45,7 +45,7 @@ _CONFLICT_DESCRIPTIONS: Final = {
     "FileDirectory": "a file, and a folder",
 }
 _Failures = list[dict[str, str]]
-THIS: Final = "this"
+THIS_VERSION: Final = "this"
 """The keyword for the version that is in the named local file."""
 
 
@@ -331,7 +331,7 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
         CommandError: No version matches.
     """
     versions = conflict.versions
-    if word == THIS:
+    if word == THIS_VERSION:
         return _shown_by(where.local if where is not None else None, conflict)
     if word == "newest":
         return max(versions, key=lambda version: (version.updated_at, version.is_winner))
