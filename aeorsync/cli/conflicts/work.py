@@ -52,7 +52,7 @@ THIS_VERSION: Final = "this"
 def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
     found, has_private = run_on_paths(
-        [where], lambda client: _conflicts(client, where), PrivateCheck.MARKER
+        [where], lambda client: _list_readable_conflicts(client, where), PrivateCheck.MARKER
     )
     conflicts = [one for one in found if _is_below(one.path, where)]
     if as_json:
@@ -70,7 +70,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     )
 
 
-async def _conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Conflict], bool]:
+async def _list_readable_conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Conflict], bool]:
     """Return the conflicts outside locked private folders, and whether any were omitted."""
     found, roots, locked_counts = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
@@ -315,7 +315,7 @@ async def _select_conflicts(
         globs = [Glob.parse(one.path) for one in wanted]
     except BadRequestError as error:
         raise CommandError(error.message, Exit.USAGE) from error
-    found, _ = await _conflicts(client, wanted[0])
+    found, _ = await _list_readable_conflicts(client, wanted[0])
     return [
         (conflict, None)
         for conflict in found
