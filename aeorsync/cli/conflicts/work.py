@@ -88,7 +88,7 @@ async def _list_readable_conflicts(client: BaseClient, where: ServerPath) -> tup
     return found, bool(named)
 
 
-def _is_private(wanted: Sequence[ServerPath]) -> bool:
+def _opened_private_folder(wanted: Sequence[ServerPath]) -> bool:
     """Whether the work on some paths has opened a private folder."""
     return wanted[0].secrets.key is not None
 
@@ -149,7 +149,7 @@ def resolve(
         for one in done:
             say(*_result_lines(node, one, dry_run=dry_run))
         undoable = [one.conflict.path for one in done if not one.chosen.deleted]
-        if undoable and not dry_run and not _is_private(wanted):
+        if undoable and not dry_run and not _opened_private_folder(wanted):
             say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan"))
         if not done and not failed:
             say(Text("no conflicts there", "green"))
@@ -175,7 +175,7 @@ def keep_both(
             for copy in one.copies:
                 text = f"the other version is now {printable(copy.path)}"
                 say(Text(f"{printable(one.path)}: {text}"))
-        if done and not _is_private(wanted):
+        if done and not _opened_private_folder(wanted):
             undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
             say(Text("To undo it:"), Text(f"  {undo}", "cyan"))
         elif not (done or failed):
