@@ -104,7 +104,7 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     say(*_render_conflict(conflict))
 
 
-def compare(where: ServerPath, old: str, new: str) -> None:
+def compare_versions(where: ServerPath, old: str, new: str) -> None:
     """Show what differs between two versions."""
 
     async def read_versions(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
