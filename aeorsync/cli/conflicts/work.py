@@ -138,7 +138,7 @@ def resolve(
         result = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
         return _Resolution(conflict, chosen, result.kept)
 
-    done, failed = _on_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
+    done, failed = _apply_to_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
     if as_json:
         resolved = [
             {"path": one.conflict.path, "version": one.chosen.id, "kept": to_json(one.kept)}
@@ -165,7 +165,7 @@ def keep_both(
         kept_id = None if pick is None else _chosen_version(conflict, pick, where).id
         return await client.keep_both(conflict.path, name, kept_id, if_match=conflict.etag)
 
-    done, failed = _on_conflicts(wanted, keep, are_globs=are_globs)
+    done, failed = _apply_to_conflicts(wanted, keep, are_globs=are_globs)
     if as_json:
         say_json({"resolved": to_json(done), "errors": failed})
     else:
@@ -183,7 +183,7 @@ def keep_both(
     _report_failures(failed)
 
 
-def _on_conflicts(
+def _apply_to_conflicts(
     wanted: Sequence[ServerPath],
     act: Callable[[BaseClient, Conflict, ServerPath | None], Awaitable[T]],
     *,
