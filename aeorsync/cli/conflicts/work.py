@@ -215,7 +215,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
     """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
         done, failed = run_on_paths(
-            wanted, lambda client: _undo(client, wanted, version, undone), PrivateCheck.MARKER
+            wanted, lambda client: _undo_resolutions(client, wanted, version, undone), PrivateCheck.MARKER
         )
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})
@@ -227,7 +227,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
     _report_failures(failed, "reopened")
 
 
-async def _undo(
+async def _undo_resolutions(
     client: BaseClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
 ) -> tuple[list[Resolved], _Failures]:
     done: list[Resolved] = []
