@@ -332,7 +332,7 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
     """
     versions = conflict.versions
     if word == THIS_VERSION:
-        return _shown_by(where.local if where is not None else None, conflict)
+        return _require_version_in_file(where.local if where is not None else None, conflict)
     if word == "newest":
         return max(versions, key=lambda version: (version.updated_at, version.is_winner))
     if word == "winner":
@@ -350,7 +350,7 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
     raise CommandError(f"{conflict.path} has no version {word!r:.40}; specify {hint}", Exit.USAGE)
 
 
-def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
+def _require_version_in_file(file: Path | None, conflict: Conflict) -> ConflictVersion:
     """Return the version that is in a local file."""
     if file is None:
         raise CommandError(f"choose a version of {conflict.path} with --pick", Exit.USAGE)
