@@ -109,7 +109,7 @@ def compare_versions(where: ServerPath, old: str, new: str) -> None:
 
     async def read_versions(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
         conflict = await client.conflict(where.path)
-        return [await _content(client, conflict, word, where) for word in (old, new)], conflict
+        return [await _read_labeled_version(client, conflict, word, where) for word in (old, new)], conflict
 
     [old_content, new_content], conflict = run_on_paths([where], read_versions, PrivateCheck.MARKER)
     say_difference(conflict.path, old_content, new_content)
@@ -363,7 +363,7 @@ def _require_version_in_file(file: Path | None, conflict: Conflict) -> ConflictV
     return version
 
 
-async def _content(
+async def _read_labeled_version(
     client: BaseClient, conflict: Conflict, word: str, where: ServerPath
 ) -> tuple[str, bytes]:
     """Return a label for a version, and its content."""
