@@ -28,7 +28,7 @@ from aeorsync.cli.cluster.overview import (
     name_cell,
     summarize_nodes,
 )
-from aeorsync.cli.conflicts.work import describe_conflict, version_line
+from aeorsync.cli.conflicts.work import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
 from aeorsync.cli.output.tables import describe_peer_settings
@@ -496,7 +496,7 @@ class ConflictList(Screen[None]):
         if conflict is None:
             self._selected = self._conflicts[event.cursor_row]
             head = f"{printable(self._selected.path)}: select the version to keep and press Enter"
-            self._show(head, [version_line(one) for one in self._selected.versions])
+            self._show(head, [format_version_line(one) for one in self._selected.versions])
             return
         version = conflict.versions[event.cursor_row]
         # Clear the list, so a second Enter does nothing while the request is pending.

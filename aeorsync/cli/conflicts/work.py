@@ -405,7 +405,7 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
     )
 
 
-def version_line(version: ConflictVersion) -> Text:
+def format_version_line(version: ConflictVersion) -> Text:
     """Format a version's kind, size, time, author and node."""
     what = "deleted" if version.deleted else f"{version.kind}, {size(version.size)}"
     node = printable(version.node_name or f"node {version.node_id}")
@@ -420,7 +420,7 @@ def version_line(version: ConflictVersion) -> Text:
 def _render_conflict(conflict: Conflict) -> Iterable[Text]:
     yield Text.assemble((printable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
     for at, version in enumerate(conflict.versions, 1):
-        yield Text(f"\n{at}  ") + version_line(version)
+        yield Text(f"\n{at}  ") + format_version_line(version)
         yield Text(f"   version {printable(version.id)}", "dim")
         if version.target:
             yield Text(f"   points to {printable(version.target)}")
