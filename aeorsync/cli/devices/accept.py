@@ -29,7 +29,7 @@ aeorsync accept https://files.example 7-river-lamp
 The key you receive is limited to that folder. The key and the list of synced
 folders are stored in ~/.config/aeorsync.
 """
-_MAX_CODE: Final = 200
+_MAX_CODE_BYTES: Final = 200
 
 NoServiceOption = Annotated[
     bool,
@@ -162,7 +162,7 @@ def _read_code() -> str:
     if sys.stdin.isatty():
         typed: str = typer.prompt("Code", err=True)
         return typed
-    text = decode_text(sys.stdin.buffer.readline(_MAX_CODE))
+    text = decode_text(sys.stdin.buffer.readline(_MAX_CODE_BYTES))
     if not text.strip():
         raise CommandError(
             "there is no terminal to prompt for the code; pass it as an argument", Exit.USAGE
