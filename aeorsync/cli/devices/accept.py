@@ -88,7 +88,7 @@ def accept(
         require_valid_location(local)
         if (
             not yes
-            and _has_files(local)
+            and _has_user_files(local)
             and all(one.local != local for one in configured_folders())
         ):
             # The inviter wrote this name into the line that was pasted.
@@ -100,7 +100,7 @@ def accept(
     if local is None:
         local = Path.home() / local_name(path)
         require_valid_location(local)
-        is_sensitive = local.name.startswith(".") or _has_files(local)
+        is_sensitive = local.name.startswith(".") or _has_user_files(local)
         if is_sensitive and all(one.local != local for one in configured_folders()):
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
@@ -135,7 +135,7 @@ def accept(
         say(Text(f"{summary} {state}, also after a restart."))
 
 
-def _has_files(local: Path) -> bool:
+def _has_user_files(local: Path) -> bool:
     """Whether a folder has more than what an operating system puts into an empty one."""
     from aeorsync.folder.scan.program_files import is_system_file  # noqa: PLC0415
 
@@ -149,7 +149,7 @@ def _has_files(local: Path) -> bool:
 
 def _confirm_sharing(local: Path, advice: str) -> None:
     """Ask before sharing a folder that is not empty or is hidden."""
-    state = "is not empty" if _has_files(local) else "is a hidden folder"
+    state = "is not empty" if _has_user_files(local) else "is a hidden folder"
     text = (
         f"{printable(str(local))} {state}. Whoever invited you could read and change everything"
         " in it."
