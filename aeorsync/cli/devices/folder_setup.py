@@ -44,7 +44,7 @@ from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
 
-AGAIN: Final = "aeorsync sync --all --watch"
+WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
 _NOT_RETRIED: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
 _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
@@ -154,7 +154,7 @@ def start_syncing(
     ):  # these end no process
         text = (
             f"a process is syncing {folder.local} through the old address; stop it, then run: "
-            f"{AGAIN}"
+            f"{WATCH_ALL_COMMAND}"
         )
         raise CommandError(text, code)
     if manager is not ServiceManager.NO:
@@ -176,7 +176,7 @@ def without_service(local: Path) -> str:
     """Describe what happens to a configured folder that has no service."""
     if any(one.local == local and is_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
-    return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
+    return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {WATCH_ALL_COMMAND}"
 
 
 def _not_in_sync_error(folder: SyncFolder, manager: ServiceManager, code: int) -> CommandError:
