@@ -45,7 +45,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
 
 WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
-_PASS_COMPLETED: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
+_PASS_COMPLETED_CODES: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
 _NOT_RETRIED: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
 _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -147,7 +147,7 @@ def start_syncing(
         can_succeed = is_held and is_syncing(folder)
     else:
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
-    if not (code in _PASS_COMPLETED or can_succeed):
+    if not (code in _PASS_COMPLETED_CODES or can_succeed):
         raise _not_in_sync_error(folder, manager, code)
     if (
         is_held and is_moved and manager in {ServiceManager.CRON, ServiceManager.NO}
