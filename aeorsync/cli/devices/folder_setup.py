@@ -46,7 +46,7 @@ from aeorsync.remote.proxies import proxy_for
 
 WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED_CODES: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
-_NOT_RETRIED: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
+_NOT_RETRIED_CODES: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
 _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -183,7 +183,7 @@ def _not_in_sync_error(folder: SyncFolder, manager: ServiceManager, code: int) -
     text = f"{folder.local} is set up, but not in sync yet."
     if manager is ServiceManager.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
-    if code in _NOT_RETRIED:
+    if code in _NOT_RETRIED_CODES:
         advice = f"Resolve the error above, then run `{restart_command(SYNC_SERVICE, manager)}`."
         return CommandError(f"{text} The service cannot sync it either. {advice}", code)
     does = "continues" if code == Exit.INTERRUPTED else "retries"
