@@ -47,7 +47,7 @@ from aeorsync.remote.proxies import proxy_for
 WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED_CODES: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
 _NOT_RETRIED_CODES: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
-_NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
+_NOT_ENCRYPTED_REASON: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -66,7 +66,7 @@ def require_valid_location(local: Path) -> None:
     """
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was sent", Exit.USAGE)
-    require_not_private(local, _NOT_ENCRYPTED)
+    require_not_private(local, _NOT_ENCRYPTED_REASON)
     folders.require_no_overlap(folders.find_config_file(None), local)
 
 
@@ -88,7 +88,7 @@ def set_up_folder(
     name of the server's cluster, if it has proved that. ``may_merge`` is the user's consent to
     sync a listed folder with a new cluster at its old address.
     """
-    require_not_private(local, _NOT_ENCRYPTED)
+    require_not_private(local, _NOT_ENCRYPTED_REASON)
     file, remote = folders.find_config_file(None), RemoteLocation(node.url, path)
     direction = Direction.BOTH if may_write else Direction.PULL
     known = next((one for one in configured_folders() if one.local == local), None)
