@@ -136,7 +136,7 @@ def start_syncing(
     try:
         if has_service:
             install(SYNC_SERVICE, start=False)
-        code = _first_pass(folder, quiet=quiet)
+        code = _run_first_pass(folder, quiet=quiet)
     except KeyboardInterrupt:  # before the pass had taken over the signal
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
@@ -165,7 +165,7 @@ def start_syncing(
     return manager
 
 
-def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
+def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
     if record_of(folder).is_running:  # the pass would only print an error
         return Exit.DATA_LOCKED
     with _preserve_signal_handlers(), redirect_stdout(sys.stderr if quiet else sys.stdout):
