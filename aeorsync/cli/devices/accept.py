@@ -78,7 +78,7 @@ def accept(
         configured_folders,
         require_valid_location,
         set_up_folder,
-        without_service,
+        describe_missing_service,
     )
     from aeorsync.cli.devices.service import ServiceManager, limits  # noqa: PLC0415
 
@@ -128,7 +128,7 @@ def accept(
         summary += f" {count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
         state = "The rest stays in sync"
     if setup.stays is ServiceManager.NO:
-        say(Text(f"{summary} {without_service(local)}"))
+        say(Text(f"{summary} {describe_missing_service(local)}"))
     elif limit is not None:
         say(Text(f"{summary} {state} while the service runs."), Text(limit))
     else:

@@ -172,7 +172,7 @@ def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
         return keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
 
 
-def without_service(local: Path) -> str:
+def describe_missing_service(local: Path) -> str:
     """Describe what happens to a configured folder that has no service."""
     if any(one.local == local and is_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
@@ -182,7 +182,7 @@ def without_service(local: Path) -> str:
 def _not_in_sync_error(folder: SyncFolder, manager: ServiceManager, code: int) -> CommandError:
     text = f"{folder.local} is set up, but not in sync yet."
     if manager is ServiceManager.NO:
-        return CommandError(f"{text} {without_service(folder.local)}", code)
+        return CommandError(f"{text} {describe_missing_service(folder.local)}", code)
     if code in _NOT_RETRIED_CODES:
         advice = f"Resolve the error above, then run `{restart_command(SYNC_SERVICE, manager)}`."
         return CommandError(f"{text} The service cannot sync it either. {advice}", code)

@@ -275,11 +275,11 @@ async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
 
 
 def _warn_of_limits(local: Path, manager: "ServiceManager") -> None:
-    from aeorsync.cli.devices.folder_setup import without_service  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import describe_missing_service  # noqa: PLC0415
     from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
 
     if manager is ServiceManager.NO:
-        say(Text(without_service(local), "yellow"), err=True)
+        say(Text(describe_missing_service(local), "yellow"), err=True)
     say_limits(manager)
 
 
