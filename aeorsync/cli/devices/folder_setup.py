@@ -140,7 +140,7 @@ def start_syncing(
     except KeyboardInterrupt:  # before the pass had taken over the signal
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
-        was_running, check = is_running(folder), ServiceCheck(folder)
+        was_running, check = has_running_client(folder), ServiceCheck(folder)
         manager = install(SYNC_SERVICE) if has_service else ServiceManager.NO
     is_held = code == Exit.DATA_LOCKED and was_running
     if manager is ServiceManager.NO:
@@ -211,7 +211,7 @@ def configured_folders() -> tuple[SyncFolder, ...]:
     return folders.load_if_exists(folders.find_config_file(None))
 
 
-def is_running(folder: SyncFolder) -> bool:
+def has_running_client(folder: SyncFolder) -> bool:
     """Whether a process of this user is syncing a folder now."""
     records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
         folder.local, folder.remote.path
@@ -226,7 +226,7 @@ def is_syncing(folder: SyncFolder) -> bool:
         ClientState.WAITING,
         ClientState.NOT_RESPONDING,
     }
-    return is_running(folder) and not is_stuck
+    return has_running_client(folder) and not is_stuck
 
 
 @contextmanager
