@@ -144,7 +144,7 @@ def start_syncing(
         manager = install(SYNC_SERVICE) if has_service else ServiceManager.NO
     is_held = code == Exit.DATA_LOCKED and was_running
     if manager is ServiceManager.NO:
-        can_succeed = is_held and is_syncing(folder)
+        can_succeed = is_held and is_actively_syncing(folder)
     else:
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
     if not (code in _PASS_COMPLETED_CODES or can_succeed):
@@ -174,7 +174,7 @@ def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
 
 def describe_missing_service(local: Path) -> str:
     """Describe what happens to a configured folder that has no service."""
-    if any(one.local == local and is_syncing(one) for one in configured_folders()):
+    if any(one.local == local and is_actively_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {WATCH_ALL_COMMAND}"
 
@@ -219,7 +219,7 @@ def has_running_client(folder: SyncFolder) -> bool:
     return any(record.is_running for record, _ in records)
 
 
-def is_syncing(folder: SyncFolder) -> bool:
+def is_actively_syncing(folder: SyncFolder) -> bool:
     """Whether a process has a folder open, and is neither blocked nor hung."""
     status = read_status(record_of(folder))
     is_stuck = status is not None and status.client in {

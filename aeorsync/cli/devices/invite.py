@@ -205,11 +205,11 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.folder_setup import configured_folders, is_syncing, start_syncing  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import configured_folders, is_actively_syncing, start_syncing  # noqa: PLC0415
     from aeorsync.cli.devices.service import SYNC_SERVICE, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in configured_folders() if one.local == local):
-        if not is_syncing(folder):
+        if not is_actively_syncing(folder):
             _warn_of_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
         elif has_service:
             update_restart_rules(SYNC_SERVICE)
