@@ -94,7 +94,7 @@ def set_up_folder(
     known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
     if known is not None and is_moved:
-        _require_same_place(known, remote, cluster, file)
+        _require_same_remote(known, remote, cluster, file)
     is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
     if is_new_cluster and not may_merge:
         require_consent(local, node)
@@ -240,7 +240,7 @@ def _preserve_signal_handlers() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _require_same_place(
+def _require_same_remote(
     known: SyncFolder, new: RemoteLocation, cluster: str | None, file: Path
 ) -> None:
     """Reject another remote for a configured folder, unless only the address is new.
