@@ -98,7 +98,7 @@ def set_up_folder(
     is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
     if is_new_cluster and not may_merge:
         require_consent(local, node)
-    name = _profile_for(node, local, known)
+    name = _choose_profile_name(node, local, known)
     # Store the login first, so an interruption here leaves only an unused profile.
     Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
     wanted = known or SyncFolder(local, remote, direction=direction)
@@ -260,7 +260,7 @@ def _require_same_remote(
         )
 
 
-def _profile_for(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
+def _choose_profile_name(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
     """Return the profile name for a new login, without replacing a working login."""
     known = {one.name: one for one in Profiles.for_current_user().all()}
     for name, one in known.items():
