@@ -50,7 +50,7 @@ A local folder that is not synced yet is synced first (~/notes as /notes).
 "./notes" always means a local folder, and a URL always means one on a node.
 """
 _POLL_INTERVAL_S: Final = 1.0
-_URLS: Final = ("http://", "https://")
+_URL_SCHEMES: Final = ("http://", "https://")
 
 commands = Commands()
 
@@ -103,7 +103,7 @@ def invite(
     may_start = node or parse_local(RawValue(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
     first = (
-        parse_server_path(path, caller).node if path and path.startswith(_URLS) else caller.node
+        parse_server_path(path, caller).node if path and path.startswith(_URL_SCHEMES) else caller.node
     )
     with ensure_node_running(
         first, may_start=may_start, is_named=is_named, has_service=not no_service
@@ -148,7 +148,7 @@ def _folder(
     text: str, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[TargetNode, TreePath]:
     """Resolve a folder argument to a node and a path on it."""
-    is_url = text.startswith(_URLS)
+    is_url = text.startswith(_URL_SCHEMES)
     local = None if is_url else parse_local(RawValue(text, "PATH"))
     is_local = local is not None and local.is_dir()
     found = find_local_path(text) if is_local else None
