@@ -111,7 +111,7 @@ def invite(
         caller = RequestOptions(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
-            target, body["path"] = _folder(path, caller, has_service=not no_service, may_merge=yes)
+            target, body["path"] = _resolve_invited_folder(path, caller, has_service=not no_service, may_merge=yes)
         if user is not None:
             from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
@@ -144,7 +144,7 @@ def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse
         raise CommandError(text, Exit.NOT_FOUND) from error
 
 
-def _folder(
+def _resolve_invited_folder(
     text: str, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[TargetNode, TreePath]:
     """Resolve a folder argument to a node and a path on it."""
