@@ -157,7 +157,7 @@ def _resolve_invited_folder(
     if found is not None and remote is not None and remote.path == found.path:
         remote = None
     if remote is not None:
-        _require_plain(remote.node, remote.path)
+        _reject_private_folder(remote.node, remote.path)
     exists_remotely = remote is not None and (
         remote.path == ROOT
         or run_with_client(remote.node, lambda client: is_folder(client, remote.path))
@@ -177,13 +177,13 @@ def _resolve_invited_folder(
         from aeorsync.config.settings import resolve_target  # noqa: PLC0415
 
         node = resolve_target(found.status.url, caller.key, profile=found.status.profile)
-        _require_plain(node, parse(found.path))
+        _reject_private_folder(node, parse(found.path))
         _finish_setup(Path(found.status.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
     return _set_up_sync(local or Path(), caller, has_service=has_service, may_merge=may_merge)
 
 
-def _require_plain(node: TargetNode, path: TreePath) -> None:
+def _reject_private_folder(node: TargetNode, path: TreePath) -> None:
     """Reject a private folder, since an invitation's key would reach only its marker file."""
     reason = (
         "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
@@ -226,7 +226,7 @@ def _set_up_sync(
     except BadRequestError as error:
         raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
     node = caller.node
-    _require_plain(node, path)
+    _reject_private_folder(node, path)
     for other in configured_folders():
         if other.remote == RemoteLocation(node.url, path) and other.local != local:
             text = (
