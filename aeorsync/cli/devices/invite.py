@@ -210,7 +210,7 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 
     for folder in (one for one in configured_folders() if one.local == local):
         if not is_actively_syncing(folder):
-            _warn_of_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
+            _warn_of_service_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
         elif has_service:
             update_restart_rules(SYNC_SERVICE)
 
@@ -242,7 +242,7 @@ def _set_up_sync(
     setup = set_up_folder(
         node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json
     )
-    _warn_of_limits(local, setup.stays)
+    _warn_of_service_limits(local, setup.stays)
     return node, path
 
 
@@ -274,7 +274,7 @@ async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
         return await anext(entries, None) is None
 
 
-def _warn_of_limits(local: Path, manager: "ServiceManager") -> None:
+def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
     from aeorsync.cli.devices.folder_setup import describe_missing_service  # noqa: PLC0415
     from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
 
