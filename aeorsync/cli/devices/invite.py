@@ -120,7 +120,7 @@ def invite(
         if caller.as_json:
             say_json(invitation)
             return
-        _show(invitation)
+        _print_invitation(invitation)
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
         _await_guest(target, invitation, may_write=not read)
         sys.stdout.flush()  # a foreground node keeps the command running
@@ -283,7 +283,7 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
     say_limits(manager)
 
 
-def _show(invitation: JsonResponse) -> None:
+def _print_invitation(invitation: JsonResponse) -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
     say(Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold")))
     if invitation["url"].startswith("http:"):
