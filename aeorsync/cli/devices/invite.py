@@ -122,7 +122,7 @@ def invite(
             return
         _print_invitation(invitation)
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
-        _await_guest(target, invitation, may_write=not read)
+        _wait_for_redemption(target, invitation, may_write=not read)
         sys.stdout.flush()  # a foreground node keeps the command running
 
 
@@ -312,7 +312,7 @@ def _render_qr_code(link: str) -> str:
     return drawn.getvalue().rstrip("\n")
 
 
-def _await_guest(node: TargetNode, invitation: JsonResponse, *, may_write: bool) -> None:
+def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_write: bool) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
     url_path = f"/invitations/{invitation['code'].partition('-')[0]}"
 
