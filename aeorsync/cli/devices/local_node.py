@@ -32,7 +32,7 @@ from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.disk import durable
 from aeorsync.storage.data_folder import DataFolder
 
-_URL: Final = f"https://localhost:{DEFAULT_PORT}"
+_DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_S: Final = 60
 _PAUSE_S: Final = 0.2
 _LOOK_S: Final = 5.0
@@ -59,7 +59,7 @@ def ensure_node_running(
     if not may_start:
         text = f"no node responds at {address.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
-    url = _URL if is_unconfigured() and not is_named else node.url
+    url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
     service, data = _service(url), app_directory("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
