@@ -33,7 +33,7 @@ from aeorsync.runtime.disk import durable
 from aeorsync.storage.data_folder import DataFolder
 
 _DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
-_READY_S: Final = 60
+_READY_TIMEOUT_S: Final = 60
 _PAUSE_S: Final = 0.2
 _LOOK_S: Final = 5.0
 _NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
@@ -143,7 +143,7 @@ async def _await_answer(
     url: str, folder: DataFolder, process: "subprocess.Popen[bytes] | None"
 ) -> None:
     """Wait until a node is ready, and a new one has written its root key."""
-    for _ in range(int(_READY_S / _PAUSE_S)):
+    for _ in range(int(_READY_TIMEOUT_S / _PAUSE_S)):
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _code_of(process))
         if await _responds(url, "/system/ready") and (
