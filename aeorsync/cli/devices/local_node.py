@@ -34,7 +34,7 @@ from aeorsync.storage.data_folder import DataFolder
 
 _DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_TIMEOUT_S: Final = 60
-_PAUSE_S: Final = 0.2
+_POLL_INTERVAL_S: Final = 0.2
 _LOOK_S: Final = 5.0
 _NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
 
@@ -143,14 +143,14 @@ async def _await_answer(
     url: str, folder: DataFolder, process: "subprocess.Popen[bytes] | None"
 ) -> None:
     """Wait until a node is ready, and a new one has written its root key."""
-    for _ in range(int(_READY_TIMEOUT_S / _PAUSE_S)):
+    for _ in range(int(_READY_TIMEOUT_S / _POLL_INTERVAL_S)):
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _code_of(process))
         if await _responds(url, "/system/ready") and (
             folder.root_key.exists() or stored_key(url) is not None
         ):
             return
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)
     text = f"the node was started but does not respond at {url}. To see its log:"
     raise CommandError(f"{text} journalctl --user -u aeorsync-node", Exit.NODE_UNREACHABLE)
 
