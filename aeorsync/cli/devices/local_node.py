@@ -35,7 +35,7 @@ from aeorsync.storage.data_folder import DataFolder
 _DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_TIMEOUT_S: Final = 60
 _POLL_INTERVAL_S: Final = 0.2
-_LOOK_S: Final = 5.0
+_PROBE_TIMEOUT_S: Final = 5.0
 _NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
 
 
@@ -159,7 +159,7 @@ async def _responds(url: str, path: str = "/system/health") -> bool:
     """Whether a server responds, even with an error status."""
     connection = Connection(url, trust=trust_any_certificate())
     try:
-        await connection.look(path, deadline_s=_LOOK_S)
+        await connection.look(path, deadline_s=_PROBE_TIMEOUT_S)
     except AeorError as error:
         return type(error) not in _NO_RESPONSE_ERRORS
     finally:
