@@ -60,7 +60,7 @@ def ensure_node_running(
         text = f"no node responds at {address.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
-    service, data = _service(url), app_directory("XDG_DATA_HOME")
+    service, data = _node_service(url), app_directory("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
         text = (
@@ -85,7 +85,7 @@ def ensure_node_running(
             raise CommandError("the node exited with an error", _code_of(process))
 
 
-def _service(url: str) -> Service:
+def _node_service(url: str) -> Service:
     parts = urlsplit(url)
     tls = ("--tls", "auto") if parts.scheme == "https" else ()
     port = () if parts.port in {None, DEFAULT_PORT} else ("--port", str(parts.port))
