@@ -77,7 +77,7 @@ def ensure_node_running(
         say_limits(manager)
         yield
         return
-    with _in_foreground(service) as process:
+    with _run_node_in_foreground(service) as process:
         _log_in(url, data, process)
         say(Text("The node runs until this command exits.", "dim"), err=True)
         yield
@@ -95,7 +95,7 @@ def _node_service(url: str) -> Service:
 
 
 @contextmanager
-def _in_foreground(service: Service) -> Iterator["subprocess.Popen[bytes]"]:
+def _run_node_in_foreground(service: Service) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a node for as long as this command runs. Stopping either one stops both."""
     # The node's output is discarded, so it writes the root key to a file.
     process = subprocess.Popen(  # noqa: S603  # this very program
