@@ -82,7 +82,7 @@ def ensure_node_running(
         say(Text("The node runs until this command exits.", "dim"), err=True)
         yield
         if process.wait():
-            raise CommandError("the node exited with an error", _code_of(process))
+            raise CommandError("the node exited with an error", _exit_code_of(process))
 
 
 def _node_service(url: str) -> Service:
@@ -111,7 +111,7 @@ def _run_node_in_foreground(service: Service) -> Iterator["subprocess.Popen[byte
         signal.signal(signal.SIGTERM, before)
 
 
-def _code_of(process: "subprocess.Popen[bytes]") -> int:
+def _exit_code_of(process: "subprocess.Popen[bytes]") -> int:
     """Return the exit code for a node that has ended; one that was killed has none."""
     return max(process.returncode, Exit.FAILED)
 
@@ -145,7 +145,7 @@ async def _await_answer(
     """Wait until a node is ready, and a new one has written its root key."""
     for _ in range(int(_READY_TIMEOUT_S / _POLL_INTERVAL_S)):
         if process is not None and process.poll() is not None:
-            raise CommandError("the node did not start; see above", _code_of(process))
+            raise CommandError("the node did not start; see above", _exit_code_of(process))
         if await _responds(url, "/system/ready") and (
             folder.root_key.exists() or stored_key(url) is not None
         ):
