@@ -119,7 +119,7 @@ def _exit_code_of(process: "subprocess.Popen[bytes]") -> int:
 def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> None:
     """Wait until the node responds, and store a login with its root key if none exists."""
     folder = DataFolder(data)
-    asyncio.run(_await_answer(url, folder, process))
+    asyncio.run(_wait_until_ready(url, folder, process))
     if stored_key(url) is not None:
         return
     profiles = Profiles.for_current_user()
@@ -139,7 +139,7 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     profiles.save(Profile(name, url, key, authority))
 
 
-async def _await_answer(
+async def _wait_until_ready(
     url: str, folder: DataFolder, process: "subprocess.Popen[bytes] | None"
 ) -> None:
     """Wait until a node is ready, and a new one has written its root key."""
