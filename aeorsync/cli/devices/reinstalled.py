@@ -21,7 +21,7 @@ from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.redact import printable
 
-_TRIES: Final = 40
+_MAX_FORGET_ATTEMPTS: Final = 40
 _PAUSE_S: Final = 0.25
 
 
@@ -62,7 +62,7 @@ def forget_old_cluster(folder: SyncFolder) -> None:
 
 def _forget(record: FolderRecord) -> bool:
     with suppress(BusyError), pause.request_pause(record.folder):
-        for _ in range(_TRIES):
+        for _ in range(_MAX_FORGET_ATTEMPTS):
             with suppress(BusyError):
                 record.forget()
                 return True
