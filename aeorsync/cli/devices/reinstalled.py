@@ -22,7 +22,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime.redact import printable
 
 _MAX_FORGET_ATTEMPTS: Final = 40
-_PAUSE_S: Final = 0.25
+_RETRY_DELAY_S: Final = 0.25
 
 
 def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) -> bool:
@@ -66,7 +66,7 @@ def _forget(record: FolderRecord) -> bool:
             with suppress(BusyError):
                 record.forget()
                 return True
-            asyncio.run(asyncio.sleep(_PAUSE_S))
+            asyncio.run(asyncio.sleep(_RETRY_DELAY_S))
     return False
 
 
