@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
+from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, confirm_merge_with_new_node
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, record_of
 from aeorsync.cli.node_call import CommandError, send_request
@@ -97,7 +97,7 @@ def set_up_folder(
         _require_same_remote(known, remote, cluster, file)
     is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
     if is_new_cluster and not may_merge:
-        require_consent(local, node)
+        confirm_merge_with_new_node(local, node)
     name = _choose_profile_name(node, local, known)
     # Store the login first, so an interruption here leaves only an unused profile.
     Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))

@@ -34,7 +34,7 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
     return known.isdisjoint(send_request(node, "GET", "/blobs/config").get("formerly", ()))
 
 
-def require_consent(local: Path, node: TargetNode) -> None:
+def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:
     """Ask at the terminal whether the new cluster may get the folder; raise unless it may."""
     text = printable(
         f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."
