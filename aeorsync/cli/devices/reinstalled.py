@@ -51,7 +51,7 @@ def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:
 def forget_old_cluster(folder: SyncFolder) -> None:
     """Drop the folder's records for its address, as ``sync forget`` does. No file is changed."""
     for record, status in _records(folder):
-        if not _forget(record):
+        if not _try_forget_record(record):
             raise CommandError(
                 f"a process still syncs {folder.local} with the old node. Stop it, then ask for a"
                 " new code and run this command again with --yes",
@@ -60,7 +60,7 @@ def forget_old_cluster(folder: SyncFolder) -> None:
         remove_sync_marker(record, status)
 
 
-def _forget(record: FolderRecord) -> bool:
+def _try_forget_record(record: FolderRecord) -> bool:
     with suppress(BusyError), pause.request_pause(record.folder):
         for _ in range(_MAX_FORGET_ATTEMPTS):
             with suppress(BusyError):
