@@ -32,7 +32,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import printable
 
-_DEADLINE_S: Final = 60
+_COMMAND_TIMEOUT_S: Final = 60
 _BOOTSTRAP_PAUSES_S: Final = (0.25, 0.5, 1, 2, 4, 8, 16)
 """Together longer than the 20 s after which launchd kills a process that it was to stop."""
 _CRON_LINE: Final = re.compile(r"@reboot (.*) > /dev/null 2>&1")
@@ -344,7 +344,7 @@ def _run(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | No
             capture_output=True,
             errors="surrogateescape",
             env=services.with_user_bus(),
-            timeout=_DEADLINE_S,
+            timeout=_COMMAND_TIMEOUT_S,
             check=False,
         )
     except (OSError, subprocess.SubprocessError):
