@@ -36,7 +36,7 @@ _COMMAND_TIMEOUT_S: Final = 60
 _BOOTSTRAP_PAUSES_S: Final = (0.25, 0.5, 1, 2, 4, 8, 16)
 """Together longer than the 20 s after which launchd kills a process that it was to stop."""
 _CRON_LINE: Final = re.compile(r"@reboot (.*) > /dev/null 2>&1")
-_OLD_RULES: Final = re.compile(
+_OLD_RESTART_RULES: Final = re.compile(
     r"^# Five failed starts.*\nStartLimitIntervalSec=60\nStartLimitBurst=5\n"
     r"|^# Usage, settings, .*\n(?:#.*\n)?RestartPreventExitStatus=2 3 (?:4 5 9 11 32 33|5 9 13)\n",
     re.MULTILINE,
@@ -208,7 +208,7 @@ def _with_current_rules(unit: str, name: str) -> str:
         rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _template(name), re.MULTILINE)[0]
         return rule
 
-    return _OLD_RULES.sub(current_rule, unit)
+    return _OLD_RESTART_RULES.sub(current_rule, unit)
 
 
 def _say_kept(file: Path, command: str) -> None:
