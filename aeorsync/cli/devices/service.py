@@ -44,8 +44,8 @@ _OLD_RESTART_RULES: Final = re.compile(
 """The restart rules that versions up to 0.1.1907 wrote into units, with their comments."""
 _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
-_PLACES: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
-_PROGRAM: Final = re.compile(rf'^(?:{_PLACES})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
+_ENV_PREFIX_PATTERN: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
+_PROGRAM: Final = re.compile(rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
 _ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
 
