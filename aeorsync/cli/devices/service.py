@@ -45,7 +45,7 @@ _OLD_RESTART_RULES: Final = re.compile(
 _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
 _ENV_PREFIX_PATTERN: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
-_PROGRAM: Final = re.compile(rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
+_PROGRAM_PATTERN: Final = re.compile(rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
 _ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
 
@@ -224,7 +224,7 @@ def _write(file: Path, data: bytes) -> None:
 
 def _normalize_command(command: str) -> str:
     """Return a command of a unit without what differs from one `install` to the next."""
-    return _ADDRESS.sub("", _PROGRAM.sub("", command))
+    return _ADDRESS.sub("", _PROGRAM_PATTERN.sub("", command))
 
 
 def _unit_command_line(command: list[str]) -> str:
