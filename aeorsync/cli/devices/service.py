@@ -46,7 +46,7 @@ _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
 _ENV_PREFIX_PATTERN: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
 _PROGRAM_PATTERN: Final = re.compile(rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
-_ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
+_ADDRESS_FLAGS_PATTERN: Final = re.compile(r" --tls auto| --port \d+")
 
 
 class ServiceManager(Enum):
@@ -224,7 +224,7 @@ def _write(file: Path, data: bytes) -> None:
 
 def _normalize_command(command: str) -> str:
     """Return a command of a unit without what differs from one `install` to the next."""
-    return _ADDRESS.sub("", _PROGRAM_PATTERN.sub("", command))
+    return _ADDRESS_FLAGS_PATTERN.sub("", _PROGRAM_PATTERN.sub("", command))
 
 
 def _unit_command_line(command: list[str]) -> str:
