@@ -80,7 +80,7 @@ def accept(
         set_up_folder,
         describe_missing_service,
     )
-    from aeorsync.cli.devices.service import ServiceManager, limits  # noqa: PLC0415
+    from aeorsync.cli.devices.service import ServiceManager, describe_service_limits  # noqa: PLC0415
 
     given = parse_code(_read_code() if code is None else code)
     local = None if folder is None else parse_local(RawValue(folder, "FOLDER"))
@@ -115,7 +115,7 @@ def accept(
         cluster=welcome.cluster,
         may_merge=yes,
     )
-    limit = limits(setup.stays)
+    limit = describe_service_limits(setup.stays)
     if as_json:
         fields = {"url": node.url, "path": path, "folder": str(local)}
         fields |= {"key_id": str(welcome.key_id), "label": welcome.label}

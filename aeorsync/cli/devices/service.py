@@ -92,7 +92,7 @@ def update_restart_rules(service: Service) -> None:
             _command_succeeds("systemctl", "--user", "daemon-reload")
 
 
-def limits(manager: ServiceManager) -> str | None:
+def describe_service_limits(manager: ServiceManager) -> str | None:
     """Describe when a service does not run. None if it always runs.
 
     User services require a login session, unless systemd lingering is enabled.
@@ -109,8 +109,8 @@ def limits(manager: ServiceManager) -> str | None:
 
 @cache
 def say_limits(manager: ServiceManager) -> None:
-    """Print the `limits` once, although a command may install two services."""
-    if limit := limits(manager):
+    """Print the `describe_service_limits` once, although a command may install two services."""
+    if limit := describe_service_limits(manager):
         say(Text(limit), err=True)
 
 
