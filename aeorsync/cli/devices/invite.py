@@ -276,11 +276,11 @@ async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
 
 def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
     from aeorsync.cli.devices.folder_setup import describe_missing_service  # noqa: PLC0415
-    from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
+    from aeorsync.cli.devices.service import ServiceManager, print_service_limits  # noqa: PLC0415
 
     if manager is ServiceManager.NO:
         say(Text(describe_missing_service(local), "yellow"), err=True)
-    say_limits(manager)
+    print_service_limits(manager)
 
 
 def _print_invitation(invitation: JsonResponse) -> None:

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from rich.text import Text
 
-from aeorsync.cli.devices.service import Service, ServiceManager, command_of, install, say_limits
+from aeorsync.cli.devices.service import Service, ServiceManager, command_of, install, print_service_limits
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -74,7 +74,7 @@ def ensure_node_running(
     manager = install(service) if has_service else ServiceManager.NO
     if manager is not ServiceManager.NO:
         _log_in(url, data, None)
-        say_limits(manager)
+        print_service_limits(manager)
         yield
         return
     with _run_node_in_foreground(service) as process:

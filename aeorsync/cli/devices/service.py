@@ -108,7 +108,7 @@ def describe_service_limits(manager: ServiceManager) -> str | None:
 
 
 @cache
-def say_limits(manager: ServiceManager) -> None:
+def print_service_limits(manager: ServiceManager) -> None:
     """Print the `describe_service_limits` once, although a command may install two services."""
     if limit := describe_service_limits(manager):
         say(Text(limit), err=True)
