@@ -99,7 +99,7 @@ def describe_service_limits(manager: ServiceManager) -> str | None:
     """
     lingers = manager is ServiceManager.SYSTEMD and _command_succeeds("loginctl", "enable-linger")
     if manager is not ServiceManager.NO and services.is_wsl():
-        return _wsl_limit(manager)
+        return _describe_wsl_limit(manager)
     if manager is ServiceManager.SYSTEMD and not lingers:
         return (
             f"Runs while you are logged in. To run always: sudo loginctl enable-linger {getuser()}"
@@ -114,7 +114,7 @@ def print_service_limits(manager: ServiceManager) -> None:
         say(Text(limit), err=True)
 
 
-def _wsl_limit(manager: ServiceManager) -> str:
+def _describe_wsl_limit(manager: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
     command = (
