@@ -144,7 +144,7 @@ def has_failed(service: Service, manager: ServiceManager) -> bool:
     return done is not None and done.stdout.strip() == "failed"
 
 
-def last_output(service: Service, manager: ServiceManager, since_ms: int) -> str:
+def read_log_tail(service: Service, manager: ServiceManager, since_ms: int) -> str:
     """Return the end of a service's log since a time; only systemd keeps one."""
     if manager is not ServiceManager.SYSTEMD:
         return ""

@@ -119,7 +119,7 @@ class ServiceCheck:
         return self._sync_failed_error(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
 
     def _not_started_error(self, manager: ServiceManager) -> CommandError:
-        reason = service.last_output(SYNC_SERVICE, manager, self._started_at) or "it did not start"
+        reason = service.read_log_tail(SYNC_SERVICE, manager, self._started_at) or "it did not start"
         return self._sync_failed_error(reason, Exit.FAILED, _to_restart(manager))
 
     def _stalled_error(self, status: FolderStatus | None) -> CommandError:
