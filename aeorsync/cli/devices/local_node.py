@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from rich.text import Text
 
-from aeorsync.cli.devices.service import Service, ServiceManager, command_of, install, print_service_limits
+from aeorsync.cli.devices.service import Service, ServiceManager, service_command, install, print_service_limits
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -99,7 +99,7 @@ def _run_node_in_foreground(service: Service) -> Iterator["subprocess.Popen[byte
     """Run a node for as long as this command runs. Stopping either one stops both."""
     # The node's output is discarded, so it writes the root key to a file.
     process = subprocess.Popen(  # noqa: S603  # this very program
-        command_of(service), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
+        service_command(service), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
     )
     before = signal.signal(signal.SIGTERM, lambda *_: process.terminate())
     try:

@@ -71,7 +71,7 @@ SYNC_SERVICE: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 
 def install(service: Service, *, start: bool = True) -> ServiceManager:
     """Enable a service at boot and (re)start it now. Returns the service manager used."""
-    command = command_of(service)
+    command = service_command(service)
     for manager, installer in (
         (ServiceManager.SYSTEMD, _install_systemd),
         (ServiceManager.LAUNCHD, _install_launchd),
@@ -118,7 +118,7 @@ def _describe_wsl_limit(manager: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
     command = (
-        ["sleep", "infinity"] if manager is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
+        ["sleep", "infinity"] if manager is ServiceManager.SYSTEMD else service_command(SYNC_SERVICE)
     )
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
@@ -133,7 +133,7 @@ def restart_command(service: Service, manager: ServiceManager) -> str:
         return f"systemctl --user restart {service.name}"
     if manager is ServiceManager.LAUNCHD:
         return f"launchctl kickstart -k gui/{os.getuid()}/{service.name}"
-    return f"nohup {shlex.join(command_of(service))} > /dev/null 2>&1 &"
+    return f"nohup {shlex.join(service_command(service))} > /dev/null 2>&1 &"
 
 
 def has_failed(service: Service, manager: ServiceManager) -> bool:
@@ -153,7 +153,7 @@ def read_log_tail(service: Service, manager: ServiceManager, since_ms: int) -> s
     return "" if done is None else printable(" ".join(done.stdout.split()))
 
 
-def command_of(service: Service) -> list[str]:
+def service_command(service: Service) -> list[str]:
     """Return the command with absolute paths, as a service needs it."""
     called = Path(sys.argv[0])
     is_program = called.name == "aeorsync" and called.is_file()

@@ -34,7 +34,7 @@ def test_no_line_of_a_crontab_is_lost(
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(service, "_install_launchd", lambda *_, **__: False)
-    monkeypatch.setattr(service, "command_of", lambda _: ["/bin/sh", "-c", ":"])
+    monkeypatch.setattr(service, "service_command", lambda _: ["/bin/sh", "-c", ":"])
     begun, popen = [], subprocess.Popen
 
     def begin(*words, **options):
@@ -52,7 +52,7 @@ def test_a_service_finds_the_list_of_folders_from_anywhere(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AEORSYNC_CONFIG", "mine.toml")
-    assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.command_of(SYNC_SERVICE)
+    assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.service_command(SYNC_SERVICE)
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_user_changes_to_a_systemd_unit_are_kept(
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(service, "_command_succeeds", lambda *_: True)
     monkeypatch.setattr(
-        service, "command_of", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments]
+        service, "service_command", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments]
     )
     unit, link = tmp_path / "mine", tmp_path / "systemd/user/aeorsync-sync.service"
     text = b"# caf\xe9\nEnvironment=AEORSYNC_PASSPHRASE=secret\nExecStart=%s\n"
