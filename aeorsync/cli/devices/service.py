@@ -179,7 +179,7 @@ def _unit_file(service: Service) -> Path:
     return app_directory("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
 
 
-def _template(name: str) -> str:
+def _read_unit_template(name: str) -> str:
     return (files("aeorsync.cli.devices") / name).read_text("utf-8")
 
 
@@ -189,7 +189,7 @@ def _write_unit(file: Path, command: str) -> bool:
     The rest of the file is preserved, and so is its mode, since it may contain a passphrase.
     """
     is_new = not file.exists()
-    unit = _template(file.name) if is_new else os.fsdecode(file.read_bytes())
+    unit = _read_unit_template(file.name) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
     if found is None or not (
         is_new or _normalize_command(found[1]) == _normalize_command(command)
@@ -205,7 +205,7 @@ def _with_current_rules(unit: str, name: str) -> str:
 
     def current_rule(old: re.Match[str]) -> str:
         key = "StartLimitIntervalSec" if "StartLimit" in old[0] else "RestartPreventExitStatus"
-        rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _template(name), re.MULTILINE)[0]
+        rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _read_unit_template(name), re.MULTILINE)[0]
         return rule
 
     return _OLD_RESTART_RULES.sub(current_rule, unit)
