@@ -87,7 +87,7 @@ def update_restart_rules(service: Service) -> None:
     file = _unit_file(service)
     if file.exists():
         old = os.fsdecode(file.read_bytes())
-        if (new := _with_current_rules(old, file.name)) != old:
+        if (new := _upgrade_restart_rules(old, file.name)) != old:
             _write(file, os.fsencode(new))
             _command_succeeds("systemctl", "--user", "daemon-reload")
 
@@ -200,7 +200,7 @@ def _write_unit(file: Path, command: str) -> bool:
     return True
 
 
-def _with_current_rules(unit: str, name: str) -> str:
+def _upgrade_restart_rules(unit: str, name: str) -> str:
     """Replace each old restart rule that the user has not changed by that of the template."""
 
     def current_rule(old: re.Match[str]) -> str:
