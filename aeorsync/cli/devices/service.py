@@ -169,7 +169,7 @@ def _install_systemd(service: Service, command: list[str], *, start: bool = True
     if not _command_succeeds("systemctl", "--user", "daemon-reload"):
         return False
     if not _write_unit(file, _unit_command_line(command)) and start:
-        _say_kept(file, _unit_command_line(command))
+        _warn_of_edited_file(file, _unit_command_line(command))
     update_restart_rules(service)
     steps = [("daemon-reload",), ("enable", str(file)), *[("restart", service.name)] * start]
     return all(_command_succeeds("systemctl", "--user", *words) for words in steps)
@@ -211,7 +211,7 @@ def _upgrade_restart_rules(unit: str, name: str) -> str:
     return _OLD_RESTART_RULES.sub(current_rule, unit)
 
 
-def _say_kept(file: Path, command: str) -> None:
+def _warn_of_edited_file(file: Path, command: str) -> None:
     text = f"{file} was edited by hand and is left unchanged. The default command is: {command}"
     say(Text(printable(text), "yellow"), err=True)
 
@@ -252,7 +252,7 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
     if not file.exists():
         _write(file, plistlib.dumps(agent))
     elif not _change_agent(file, command) and start:
-        _say_kept(file, shlex.join(command))
+        _warn_of_edited_file(file, shlex.join(command))
     if not start:
         return True
     domain = f"gui/{os.getuid()}"
