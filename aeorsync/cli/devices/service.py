@@ -88,7 +88,7 @@ def update_restart_rules(service: Service) -> None:
     if file.exists():
         old = os.fsdecode(file.read_bytes())
         if (new := _upgrade_restart_rules(old, file.name)) != old:
-            _write(file, os.fsencode(new))
+            _write_keeping_mode(file, os.fsencode(new))
             _command_succeeds("systemctl", "--user", "daemon-reload")
 
 
@@ -196,7 +196,7 @@ def _write_unit(file: Path, command: str) -> bool:
     ):
         return False
     if is_new or found[1] != command:
-        _write(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
+        _write_keeping_mode(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
     return True
 
 
@@ -216,7 +216,7 @@ def _warn_of_edited_file(file: Path, command: str) -> None:
     say(Text(printable(text), "yellow"), err=True)
 
 
-def _write(file: Path, data: bytes) -> None:
+def _write_keeping_mode(file: Path, data: bytes) -> None:
     mode = file.stat().st_mode & 0o777 if file.exists() else 0o644
     durable.make_folders(file.parent, mode=0o700)
     durable.write_once(file.resolve(), data, mode=mode)
@@ -250,7 +250,7 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
         "KeepAlive": {"SuccessfulExit": False},
     }
     if not file.exists():
-        _write(file, plistlib.dumps(agent))
+        _write_keeping_mode(file, plistlib.dumps(agent))
     elif not _change_agent(file, command) and start:
         _warn_of_edited_file(file, shlex.join(command))
     if not start:
@@ -279,7 +279,7 @@ def _change_agent(file: Path, command: list[str]) -> bool:
     except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
         agent, is_ours = {}, False
     if is_ours and agent["ProgramArguments"] != command:
-        _write(file, plistlib.dumps(agent | {"ProgramArguments": command}))
+        _write_keeping_mode(file, plistlib.dumps(agent | {"ProgramArguments": command}))
     return is_ours
 
 
