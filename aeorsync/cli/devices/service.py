@@ -228,10 +228,10 @@ def _normalize_command(command: str) -> str:
 
 
 def _unit_command_line(command: list[str]) -> str:
-    return " ".join(map(_in_unit, command))
+    return " ".join(map(_quote_for_systemd, command))
 
 
-def _in_unit(word: str) -> str:
+def _quote_for_systemd(word: str) -> str:
     """Quote a word of a command for a systemd unit."""
     plain = word.replace("%", "%%").replace("$", "$$")
     if re.fullmatch(r"[\w@%+=:,./$-]+", plain):
