@@ -251,7 +251,7 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
     }
     if not file.exists():
         _write_keeping_mode(file, plistlib.dumps(agent))
-    elif not _change_agent(file, command) and start:
+    elif not _set_launch_agent_command(file, command) and start:
         _warn_of_edited_file(file, shlex.join(command))
     if not start:
         return True
@@ -269,7 +269,7 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
     return _command_succeeds("launchctl", "bootstrap", domain, str(file))
 
 
-def _change_agent(file: Path, command: list[str]) -> bool:
+def _set_launch_agent_command(file: Path, command: list[str]) -> bool:
     """Set a LaunchAgent's command. Returns False if the user has customized the command."""
     try:
         agent = plistlib.loads(file.read_bytes())
