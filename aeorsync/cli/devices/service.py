@@ -295,7 +295,7 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
     before = listed.stdout.split("\n")
     if line not in before:
         # An earlier line would start first at boot, without the variables of this one.
-        others = "\n".join(one for one in before if not _is_earlier_line(one, command))
+        others = "\n".join(one for one in before if not _is_same_service_cron_line(one, command))
         text = f"{others.rstrip()}\n{line}\n".lstrip()
         done = _run("crontab", "-", given=text)
         if done is None or done.returncode:
@@ -313,7 +313,7 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
     return True
 
 
-def _is_earlier_line(line: str, command: list[str]) -> bool:
+def _is_same_service_cron_line(line: str, command: list[str]) -> bool:
     """Whether a crontab line runs the same service with the same settings, by whatever program."""
 
     def normalize(words: list[str]) -> tuple[list[str], str]:
