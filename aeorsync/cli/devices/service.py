@@ -140,7 +140,7 @@ def has_failed(service: Service, manager: ServiceManager) -> bool:
     """Whether systemd has given up on a service. The other managers never say so."""
     if manager is not ServiceManager.SYSTEMD:
         return False
-    done = _run("systemctl", "--user", "is-failed", service.name)
+    done = _run_program("systemctl", "--user", "is-failed", service.name)
     return done is not None and done.stdout.strip() == "failed"
 
 
@@ -149,7 +149,7 @@ def read_log_tail(service: Service, manager: ServiceManager, since_ms: int) -> s
     if manager is not ServiceManager.SYSTEMD:
         return ""
     since = f"--since=@{since_ms // 1000}"
-    done = _run("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")
+    done = _run_program("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")
     return "" if done is None else printable(" ".join(done.stdout.split()))
 
 
@@ -288,7 +288,7 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
         return False
     # In a crontab, a percent sign ends the command.
     line = f"@reboot {shlex.join(command)} > /dev/null 2>&1".replace("%", "\\%")
-    listed = _run("crontab", "-l")
+    listed = _run_program("crontab", "-l")
     # The table is written as a whole: one that could not be read would be lost.
     if listed is None or (listed.returncode and not _NO_CRONTAB.search(listed.stderr)):
         return False
@@ -297,7 +297,7 @@ def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool
         # An earlier line would start first at boot, without the variables of this one.
         others = "\n".join(one for one in before if not _is_same_service_cron_line(one, command))
         text = f"{others.rstrip()}\n{line}\n".lstrip()
-        done = _run("crontab", "-", given=text)
+        done = _run_program("crontab", "-", given=text)
         if done is None or done.returncode:
             return False
     if not start:
@@ -328,11 +328,11 @@ def _is_same_service_cron_line(line: str, command: list[str]) -> bool:
 
 
 def _command_succeeds(*words: str) -> bool:
-    done = _run(*words)
+    done = _run_program(*words)
     return done is not None and not done.returncode
 
 
-def _run(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | None":
+def _run_program(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | None":
     """Run a system program. Returns None if it is missing or times out."""
     program = shutil.which(words[0])
     if program is None:
