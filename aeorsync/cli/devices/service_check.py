@@ -24,7 +24,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime.clock import SystemClock
 
 _POLL_S: Final = 0.25
-_STALL_S: Final = 120.0
+_STALL_TIMEOUT_S: Final = 120.0
 """How long the service may show no progress."""
 _RETRY_S: Final = 5.0
 """How long the service may retry after an error before that is reported."""
@@ -67,7 +67,7 @@ class ServiceCheck:
                     left = f": {count(stored.waiting, 'path')} left" if stored.waiting else ""
                     spinner.update(f"Waiting for the service to sync{left}")
                 is_absent = status is None or status.client is ClientState.NONE
-                is_stalled = self._clock.monotonic() - progress_at > _STALL_S
+                is_stalled = self._clock.monotonic() - progress_at > _STALL_TIMEOUT_S
                 if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, manager)):
                     raise self._not_started_error(manager)
                 if is_stalled:
@@ -128,7 +128,7 @@ class ServiceCheck:
             reason = "a single run or an older version of aeorsync is syncing it"
             advice = f"End that process, and the service takes over. {check}"
             return self._sync_failed_error(reason, Exit.DATA_LOCKED, advice)
-        reason = f"it has shown no progress for {_STALL_S:.0f} s"
+        reason = f"it has shown no progress for {_STALL_TIMEOUT_S:.0f} s"
         return self._sync_failed_error(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
