@@ -26,7 +26,7 @@ from aeorsync.runtime.clock import SystemClock
 _POLL_S: Final = 0.25
 _STALL_TIMEOUT_S: Final = 120.0
 """How long the service may show no progress."""
-_RETRY_S: Final = 5.0
+_RETRY_GRACE_S: Final = 5.0
 """How long the service may retry after an error before that is reported."""
 _PAUSE_S: Final = 2.0
 """Long enough for a watching client to notice a pause."""
@@ -104,7 +104,7 @@ class ServiceCheck:
             raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
         if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
-            if waited_ms >= _RETRY_S * 1000:
+            if waited_ms >= _RETRY_GRACE_S * 1000:
                 raise self._sync_failed_error(stored.reason, status.exit_code, _while_waiting(status, manager))
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
             raise self._other_process_error(stored, manager)
