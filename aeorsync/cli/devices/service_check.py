@@ -30,7 +30,7 @@ _RETRY_GRACE_S: Final = 5.0
 """How long the service may retry after an error before that is reported."""
 _PAUSE_S: Final = 2.0
 """Long enough for a watching client to notice a pause."""
-_RESUME_S: Final = 10.0
+_RESUME_GRACE_S: Final = 10.0
 """How long a watching client gets to resume, before it is paused again."""
 _RUN_BY_HAND: Final = "aeorsync sync --all --watch"
 
@@ -84,7 +84,7 @@ class ServiceCheck:
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
             with suppress(BusyError), pause.request_pause(record_of(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
-            self._may_pause_at = self._clock.monotonic() + _RESUME_S
+            self._may_pause_at = self._clock.monotonic() + _RESUME_GRACE_S
 
     def _has_synced(self, status: FolderStatus, manager: ServiceManager) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
