@@ -32,7 +32,7 @@ _PAUSE_S: Final = 2.0
 """Long enough for a watching client to notice a pause."""
 _RESUME_GRACE_S: Final = 10.0
 """How long a watching client gets to resume, before it is paused again."""
-_RUN_BY_HAND: Final = "aeorsync sync --all --watch"
+_FOREGROUND_COMMAND: Final = "aeorsync sync --all --watch"
 
 
 def record_of(folder: SyncFolder) -> FolderRecord:
@@ -138,7 +138,7 @@ def _progress_of(stored: StatusRecord) -> tuple[int, int, int]:
 
 def _to_restart(manager: ServiceManager) -> str:
     restart = service.restart_command(SYNC_SERVICE, manager)
-    return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
+    return f"To see its output, run `{_FOREGROUND_COMMAND}`. When that works, run `{restart}` instead."
 
 
 def _to_replace(stored: StatusRecord, manager: ServiceManager) -> str:
