@@ -24,7 +24,7 @@ from rich.text import Text
 
 from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, confirm_merge_with_new_node
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
-from aeorsync.cli.devices.service_check import ServiceCheck, record_of
+from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import require_not_private
@@ -119,7 +119,7 @@ def set_up_folder(
         say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
     manager = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
-    status = record_of(folder).read()
+    status = find_folder_record(folder).read()
     files = sum(not name.startswith(PREFIX) for name in names)
     return SetupResult(manager, files, 0 if status is None else status.problem_count)
 
@@ -166,7 +166,7 @@ def start_syncing(
 
 
 def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
-    if record_of(folder).is_running:  # the pass would only print an error
+    if find_folder_record(folder).is_running:  # the pass would only print an error
         return Exit.DATA_LOCKED
     with _preserve_signal_handlers(), redirect_stdout(sys.stderr if quiet else sys.stdout):
         return keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
@@ -221,7 +221,7 @@ def has_running_client(folder: SyncFolder) -> bool:
 
 def is_actively_syncing(folder: SyncFolder) -> bool:
     """Whether a process has a folder open, and is neither blocked nor hung."""
-    status = read_status(record_of(folder))
+    status = read_status(find_folder_record(folder))
     is_stuck = status is not None and status.client in {
         ClientState.WAITING,
         ClientState.NOT_RESPONDING,

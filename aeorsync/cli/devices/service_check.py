@@ -35,7 +35,7 @@ _RESUME_GRACE_S: Final = 10.0
 _FOREGROUND_COMMAND: Final = "aeorsync sync --all --watch"
 
 
-def record_of(folder: SyncFolder) -> FolderRecord:
+def find_folder_record(folder: SyncFolder) -> FolderRecord:
     """Return the record of a listed folder."""
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     return registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
@@ -49,14 +49,14 @@ class ServiceCheck:
         self._clock = SystemClock()
         self._started_at = self._clock.now_ms()
         self._may_pause_at = 0.0
-        self._status_before = record_of(folder).read()
+        self._status_before = find_folder_record(folder).read()
 
     def wait(self, manager: ServiceManager) -> None:
         """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
         with console(err=True).status("Waiting for the service to sync") as spinner:
             progress, progress_at = None, self._clock.monotonic()
             while True:
-                status = read_status(record_of(self._folder))
+                status = read_status(find_folder_record(self._folder))
                 if status is not None and self._has_synced(status, manager):
                     return
                 if status is not None and manager is ServiceManager.CRON:
@@ -82,7 +82,7 @@ class ServiceCheck:
         is_watched = status.client in {ClientState.WATCHING, ClientState.WAITING}
         is_earlier = is_watched and status.note.started_at < self._started_at
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
-            with suppress(BusyError), pause.request_pause(record_of(self._folder).folder):
+            with suppress(BusyError), pause.request_pause(find_folder_record(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
             self._may_pause_at = self._clock.monotonic() + _RESUME_GRACE_S
 
@@ -96,7 +96,7 @@ class ServiceCheck:
             ):
                 raise self._other_process_error(stored, manager)
             # A client that ends with an error leaves no start time.
-            is_new = record_of(self._folder).read() != self._status_before
+            is_new = find_folder_record(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
                 raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
             return False

@@ -174,7 +174,7 @@ def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = SyncFolder(tmp_path, RemoteLocation(URL, parse("/notes")))
-    record = service_check.record_of(folder)
+    record = service_check.find_folder_record(folder)
     record.create_directory()
     seconds, started_at = [0], [1]
 
