@@ -62,7 +62,7 @@ class ServiceCheck:
                 if status is not None and manager is ServiceManager.CRON:
                     self._restart_earlier_watcher(status)
                 stored = None if status is None else status.note
-                if stored is not None and progress != (now := _progress_of(stored)):
+                if stored is not None and progress != (now := _progress_counters(stored)):
                     progress, progress_at = now, self._clock.monotonic()
                     left = f": {count(stored.waiting, 'path')} left" if stored.waiting else ""
                     spinner.update(f"Waiting for the service to sync{left}")
@@ -132,7 +132,7 @@ class ServiceCheck:
         return self._sync_failed_error(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
-def _progress_of(stored: StatusRecord) -> tuple[int, int, int]:
+def _progress_counters(stored: StatusRecord) -> tuple[int, int, int]:
     return stored.waiting, stored.bytes_left, sum(late.done for late in stored.late)
 
 
