@@ -98,10 +98,10 @@ class ServiceCheck:
             # A client that ends with an error leaves no start time.
             is_new = find_folder_record(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
-                raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
+                raise self._sync_failed_error(stored.reason, status.exit_code, _restart_advice(manager))
             return False
         if client is ClientState.NONE:
-            raise self._sync_failed_error(stored.reason, status.exit_code, _to_restart(manager))
+            raise self._sync_failed_error(stored.reason, status.exit_code, _restart_advice(manager))
         if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
             if waited_ms >= _RETRY_GRACE_S * 1000:
@@ -120,7 +120,7 @@ class ServiceCheck:
 
     def _not_started_error(self, manager: ServiceManager) -> CommandError:
         reason = service.read_log_tail(SYNC_SERVICE, manager, self._started_at) or "it did not start"
-        return self._sync_failed_error(reason, Exit.FAILED, _to_restart(manager))
+        return self._sync_failed_error(reason, Exit.FAILED, _restart_advice(manager))
 
     def _stalled_error(self, status: FolderStatus | None) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
@@ -136,7 +136,7 @@ def _progress_counters(stored: StatusRecord) -> tuple[int, int, int]:
     return stored.waiting, stored.bytes_left, sum(late.done for late in stored.late)
 
 
-def _to_restart(manager: ServiceManager) -> str:
+def _restart_advice(manager: ServiceManager) -> str:
     restart = service.restart_command(SYNC_SERVICE, manager)
     return f"To see its output, run `{_FOREGROUND_COMMAND}`. When that works, run `{restart}` instead."
 
