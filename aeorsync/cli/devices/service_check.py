@@ -116,7 +116,7 @@ class ServiceCheck:
 
     def _other_process_error(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {stored.url}"
-        return self._sync_failed_error(reason, Exit.DATA_LOCKED, _to_replace(stored, manager))
+        return self._sync_failed_error(reason, Exit.DATA_LOCKED, _replace_process_advice(stored, manager))
 
     def _not_started_error(self, manager: ServiceManager) -> CommandError:
         reason = service.read_log_tail(SYNC_SERVICE, manager, self._started_at) or "it did not start"
@@ -141,7 +141,7 @@ def _restart_advice(manager: ServiceManager) -> str:
     return f"To see its output, run `{_FOREGROUND_COMMAND}`. When that works, run `{restart}` instead."
 
 
-def _to_replace(stored: StatusRecord, manager: ServiceManager) -> str:
+def _replace_process_advice(stored: StatusRecord, manager: ServiceManager) -> str:
     return f"Run `kill {stored.pid}`, then `{service.restart_command(SYNC_SERVICE, manager)}`."
 
 
@@ -152,5 +152,5 @@ def _while_waiting(status: FolderStatus, manager: ServiceManager) -> str:
             f"Its proxy and certificate variables are in {service_environment.file_path()}."
         )
     if manager is ServiceManager.CRON:
-        advice.append(f"If it still uses old settings: {_to_replace(status.note, manager)}")
+        advice.append(f"If it still uses old settings: {_replace_process_advice(status.note, manager)}")
     return " ".join(advice)
