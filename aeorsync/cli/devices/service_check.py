@@ -105,7 +105,7 @@ class ServiceCheck:
         if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
             if waited_ms >= _RETRY_GRACE_S * 1000:
-                raise self._sync_failed_error(stored.reason, status.exit_code, _while_waiting(status, manager))
+                raise self._sync_failed_error(stored.reason, status.exit_code, _waiting_advice(status, manager))
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
             raise self._other_process_error(stored, manager)
         return client is ClientState.WATCHING
@@ -145,7 +145,7 @@ def _replace_process_advice(stored: StatusRecord, manager: ServiceManager) -> st
     return f"Run `kill {stored.pid}`, then `{service.restart_command(SYNC_SERVICE, manager)}`."
 
 
-def _while_waiting(status: FolderStatus, manager: ServiceManager) -> str:
+def _waiting_advice(status: FolderStatus, manager: ServiceManager) -> str:
     advice = [status.advice]
     if service_environment.file_path().exists():
         advice.append(
