@@ -39,7 +39,7 @@ from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 
-Act: TypeAlias = Callable[[PassContext, Plan], Awaitable[None]]
+PlanExecutor: TypeAlias = Callable[[PassContext, Plan], Awaitable[None]]
 Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
 """Returns the plan for the given paths, or for all with None."""
 MAX_TRIES: Final = 5
@@ -91,7 +91,7 @@ class BatchTransfer:
         self._bytes_done = self._steps = 0
         self._transfers = TransferManager(self._clock)
 
-    async def execute_plan(self, execute: Act, planner: Planner) -> None:
+    async def execute_plan(self, execute: PlanExecutor, planner: Planner) -> None:
         """Carry out the whole plan; files that cannot be transferred are listed in the report.
 
         Raises:
@@ -121,7 +121,7 @@ class BatchTransfer:
             (self._scope.absolute(path), reason) for path, reason in sorted(problems.items())
         ]
 
-    async def _execute_with_retries(self, work: PassContext, execute: Act, planner: Planner) -> set[str]:
+    async def _execute_with_retries(self, work: PassContext, execute: PlanExecutor, planner: Planner) -> set[str]:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
