@@ -45,7 +45,7 @@ Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
 MAX_TRIES: Final = 5
 """How often files may change during the transfer before the command gives up on them."""
 _PAUSE_S: Final = 0.05
-NO_FILE: Final = Path(":memory:")
+IN_MEMORY_DATABASE: Final = Path(":memory:")
 """SQLite's name for a temporary database, for a ledger that is not needed later."""
 
 
@@ -100,7 +100,7 @@ class BatchTransfer:
         """
         transfers, stats = self._transfers, PassStats()
         server = _server(self._client, self._scope)
-        with Ledger(NO_FILE) as ledger:
+        with Ledger(IN_MEMORY_DATABASE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
                 self._root, ledger, server, self._scope, self._handle_event, now, transfers, stats

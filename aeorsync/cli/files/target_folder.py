@@ -20,7 +20,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.cli.files.batches import NO_FILE
+from aeorsync.cli.files.batches import IN_MEMORY_DATABASE
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.core.hashing import content_hash
@@ -176,7 +176,7 @@ class TargetFolder:
             if (temp := temp_names.parse(name)) is not None and temp.tag == self._root.tag
         ]
         if left:
-            with Ledger(NO_FILE) as ledger:
+            with Ledger(IN_MEMORY_DATABASE) as ledger:
                 clean_temp_files(self._root, ledger, left, SystemClock())
 
 
