@@ -44,7 +44,7 @@ Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
 """Returns the plan for the given paths, or for all with None."""
 MAX_TRIES: Final = 5
 """How often files may change during the transfer before the command gives up on them."""
-_PAUSE_S: Final = 0.05
+_RETRY_DELAY_S: Final = 0.05
 IN_MEMORY_DATABASE: Final = Path(":memory:")
 """SQLite's name for a temporary database, for a ledger that is not needed later."""
 
@@ -143,7 +143,7 @@ class BatchTransfer:
                 again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
-                await asyncio.sleep(_PAUSE_S * max((tries[path] for path in left), default=0))
+                await asyncio.sleep(_RETRY_DELAY_S * max((tries[path] for path in left), default=0))
             if not left and transfers.is_idle:
                 return {path for path, attempts in tries.items() if attempts >= MAX_TRIES}
             if not left:
