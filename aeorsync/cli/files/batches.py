@@ -99,7 +99,7 @@ class BatchTransfer:
             CommandError: The disk failed.
         """
         transfers, stats = self._transfers, PassStats()
-        server = _server(self._client, self._scope)
+        server = _remote_backend(self._client, self._scope)
         with Ledger(IN_MEMORY_DATABASE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
@@ -177,7 +177,7 @@ class BatchTransfer:
                 pass
 
 
-def _server(client: BaseClient, scope: RemoteScope) -> Server:
+def _remote_backend(client: BaseClient, scope: RemoteScope) -> Server:
     """Return the folder-client backend for a plain or private folder."""
     private = as_private(client)
     return client if private is None else private.store.subfolder_server(scope.prefix)
@@ -203,7 +203,7 @@ async def list_remote_folder(client: BaseClient, scope: RemoteScope) -> dict[str
         AeorError: The server cannot be reached, or its response is invalid.
     """
     found: dict[str, RemoteState] = {}
-    async for page in diff_pages(_server(client, scope).diff, None, scope.globs):
+    async for page in diff_pages(_remote_backend(client, scope).diff, None, scope.globs):
         if page.begins:
             found.clear()
         for path, state in (await bridge.run(read_page, page, scope)).items():
