@@ -137,7 +137,7 @@ class BatchTransfer:
                 raise
             except UnavailableError as error:
                 await retry_timer.wait_or_raise(self._client, error, self._steps)
-                left = _paths(plan) - stats.synced_paths
+                left = _planned_paths(plan) - stats.synced_paths
             else:
                 transfers.discard_finished(arrived)
                 again = work.remaining.retry_paths - work.conflict_updates
@@ -183,7 +183,7 @@ def _remote_backend(client: BaseClient, scope: RemoteScope) -> Server:
     return client if private is None else private.store.subfolder_server(scope.prefix)
 
 
-def _paths(plan: Plan) -> set[str]:
+def _planned_paths(plan: Plan) -> set[str]:
     return {upload.path for upload in plan.uploads} | {download.path for download in plan.downloads}
 
 
