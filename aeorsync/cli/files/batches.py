@@ -129,7 +129,7 @@ class BatchTransfer:
         arrived = frozenset[str]()
         tries: Counter[str] = Counter()
         while True:
-            self._folders |= _folders(plan)
+            self._folders |= _planned_folders(plan)
             work.remaining = RemainingWork()
             try:
                 await execute(work, plan)
@@ -187,7 +187,7 @@ def _planned_paths(plan: Plan) -> set[str]:
     return {upload.path for upload in plan.uploads} | {download.path for download in plan.downloads}
 
 
-def _folders(plan: Plan) -> set[str]:
+def _planned_folders(plan: Plan) -> set[str]:
     uploads = {upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY}
     return uploads | {download.path for download in plan.downloads if download.remote.kind == Kind.DIRECTORY}
 
