@@ -125,7 +125,7 @@ class BatchTransfer:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
-        self._progress.add_to_total(_size(plan))
+        self._progress.add_to_total(_planned_bytes(plan))
         arrived = frozenset[str]()
         tries: Counter[str] = Counter()
         while True:
@@ -192,7 +192,7 @@ def _planned_folders(plan: Plan) -> set[str]:
     return uploads | {download.path for download in plan.downloads if download.remote.kind == Kind.DIRECTORY}
 
 
-def _size(plan: Plan) -> int:
+def _planned_bytes(plan: Plan) -> int:
     return plan.upload_bytes(()) + sum(download.remote.size for download in plan.downloads)
 
 
