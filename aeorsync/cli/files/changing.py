@@ -111,7 +111,7 @@ def mv(
         into = await _is_into(client, sources, to)
         targets = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
-            await _require_files(client, targets)
+            await _require_replaceable_targets(client, targets)
         for source, target in zip(sources, targets, strict=True):
             if await whole_folders.is_private_root(client, source.path):
                 links = await whole_folders.move(client, source.path, target)
@@ -134,7 +134,7 @@ def mv(
         say(f"{count(links, 'public link')} updated")
 
 
-async def _require_files(client: "BaseClient", targets: Sequence[str]) -> None:
+async def _require_replaceable_targets(client: "BaseClient", targets: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
