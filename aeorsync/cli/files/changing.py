@@ -196,13 +196,13 @@ def cp(
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
         any_exists = run_on_paths(
-            sources, lambda client: _are_there(client, sources), PrivateCheck.PARENTS
+            sources, lambda client: _any_exists(client, sources), PrivateCheck.PARENTS
         )
         code = Exit.FAILED if any_exists else Exit.NOT_FOUND
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_reported=True)
 
 
-async def _are_there(client: "BaseClient", some: Sequence[ServerPath]) -> bool:
+async def _any_exists(client: "BaseClient", some: Sequence[ServerPath]) -> bool:
     """Whether at least one of the paths exists."""
     return any([await client.exists(one.path) for one in some])
 
