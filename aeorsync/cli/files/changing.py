@@ -249,7 +249,7 @@ def rm(
     with report_progress_on_error("deleted") as deleted:
         failed = run_on_paths(
             wanted,
-            lambda client: _delete(client, wanted, fork, deleted, recursive=recursive),
+            lambda client: _delete_paths(client, wanted, fork, deleted, recursive=recursive),
             PrivateCheck.PARENTS,
         )
     if caller.as_json:
@@ -260,7 +260,7 @@ def rm(
         raise CommandError(text, is_reported=True)
 
 
-async def _delete(
+async def _delete_paths(
     client: "BaseClient",
     wanted: Sequence[ServerPath],
     fork: str | None,
