@@ -117,7 +117,7 @@ def mv(
                 links = await whole_folders.move(client, source.path, target)
             else:
                 await whole_folders.require_none_split(client, source.path, "moved")
-                with _naming_replace(replace):
+                with _suggest_replace_on_conflict(replace):
                     links = await client.move(source.path, target, replace=replace)
             link_fields: dict[str, str | int] = {"public_links": links} if links else {}
             moved.append({"from": source.path, "to": target, **link_fields})
@@ -186,7 +186,7 @@ def cp(
             return done
         if roots:
             return await whole_folders.copy(client, roots[0], to.path)
-        with _naming_replace(replace):
+        with _suggest_replace_on_conflict(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
     done = run_on_paths(sources, copy, PrivateCheck.PARENTS, goal=to)
@@ -300,7 +300,7 @@ def _resolve_sources_and_target(paths: list[str], server: ServerOptions) -> list
 
 
 @contextmanager
-def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
+def _suggest_replace_on_conflict(is_given: bool) -> Iterator[None]:  # noqa: FBT001
     """Add a hint about ``--replace`` to a conflict error."""
     try:
         yield
