@@ -108,7 +108,7 @@ def mv(
     async def move(client: "BaseClient") -> None:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
-        into = await _is_into(client, sources, to)
+        into = await _is_target_a_folder(client, sources, to)
         targets = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
             await _require_replaceable_targets(client, targets)
@@ -174,7 +174,7 @@ def cp(
         roots = [
             one.path for one in sources if await whole_folders.is_private_root(client, one.path)
         ]
-        if await _is_into(client, sources, to):
+        if await _is_target_a_folder(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
                 await whole_folders.refuse_marker_overwrite(client, join(to.path, name(path)))
@@ -310,6 +310,6 @@ def _suggest_replace_on_conflict(is_given: bool) -> Iterator[None]:  # noqa: FBT
         raise CommandError(f"{error_text(error)}; use --replace to overwrite it") from error
 
 
-async def _is_into(client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
+async def _is_target_a_folder(client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
     """Whether the sources go into a folder and keep their names."""
     return len(sources) > 1 or to.is_folder or await is_folder(client, to.path)
