@@ -11,7 +11,7 @@ from rich.text import Text
 
 from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
+from aeorsync.cli.files.comparing import MAX_DIFF_BYTES, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -378,7 +378,7 @@ async def _read_labeled_version(
         return f"{shown}, a link", version.target.encode()
     if version.kind != "file":
         raise CommandError(f"version {at} of {conflict.path} is a {version.kind}")
-    if version.size > MAX_COMPARED:
+    if version.size > MAX_DIFF_BYTES:
         raise CommandError(f"version {at} of {conflict.path} is too large: {size(version.size)}")
     return shown, await client.read(conflict.path, version=version.id)
 
@@ -391,7 +391,7 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
     for row in (await client.history(conflict.path)).history:
         is_before = row.version is not None and row.version not in ids and row.updated_at < first
         is_base = is_before and (base is None or row.content_hash == base.content_hash)
-        if is_base and not row.conflict and row.size <= MAX_COMPARED:
+        if is_base and not row.conflict and row.size <= MAX_DIFF_BYTES:
             body = await client.read(conflict.path, version=row.version)
             return (
                 f"base ({format_time(row.updated_at)}, snapshot {printable(row.snapshot)})",

@@ -9,7 +9,7 @@ from aeorsync.cli.output.text import say, size
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MIB
 
-MAX_COMPARED: Final = 8 * MIB
+MAX_DIFF_BYTES: Final = 8 * MIB
 """The maximum size of a version that is compared."""
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 

@@ -72,7 +72,7 @@ def diff(
 
     async def read_versions(client: "BaseClient") -> list[tuple[str, bytes]]:
         sides = await _select_versions(client, where.path, ids, moments)
-        if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
+        if max(0 if one is None else one.size for one in sides) > comparing.MAX_DIFF_BYTES:
             sizes = " and ".join(
                 f"{size(one.size)} in {_describe_version(one)}" for one in sides if one
             )
