@@ -11,7 +11,7 @@ from rich.text import Text
 
 from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.comparing import MAX_DIFF_BYTES, say_difference
+from aeorsync.cli.files.comparing import MAX_DIFF_BYTES, print_diff
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -112,7 +112,7 @@ def compare_versions(where: ServerPath, old: str, new: str) -> None:
         return [await _read_labeled_version(client, conflict, word, where) for word in (old, new)], conflict
 
     [old_content, new_content], conflict = run_on_paths([where], read_versions, PrivateCheck.MARKER)
-    say_difference(conflict.path, old_content, new_content)
+    print_diff(conflict.path, old_content, new_content)
 
 
 class _Resolution(NamedTuple):

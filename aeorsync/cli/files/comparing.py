@@ -14,7 +14,7 @@ MAX_DIFF_BYTES: Final = 8 * MIB
 _COLOURS: Final = {"+": "green", "-": "red", "@": "cyan"}
 
 
-def say_difference(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> None:
+def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> None:
     """Show what differs between two contents, each given with a name for it."""
     (old_name, old_bytes), (new_name, new_bytes) = old, new
     if old_bytes == new_bytes:

@@ -86,7 +86,7 @@ def diff(
     if old == new:
         say(Text(f"nothing changed: that is {old[0]}"))
         return
-    comparing.say_difference(where.path, old, new)
+    comparing.print_diff(where.path, old, new)
 
 
 async def _read_version_bytes(client: "BaseClient", path: str, one: "Version | None") -> bytes:
