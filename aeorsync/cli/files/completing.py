@@ -16,7 +16,7 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError
 
-_DEADLINE_S: Final = 3.0
+_COMPLETION_TIMEOUT_S: Final = 3.0
 _MAX_SHOWN: Final = 200
 _PLAIN: Final = re.compile(r"[\w/.,+@%=-]+")
 QUOTES: Final = "aeorsync.quotes"
@@ -44,7 +44,7 @@ def complete_path(context: typer.Context, incomplete: str) -> list[str]:
     with suppress(AeorError, TimeoutError, OSError):
         require_no_private_names(f"{folder}/_", may_send=lambda _: False)
         found = _list_matching_names(context, parse(folder), start)
-        names = asyncio.run(asyncio.wait_for(found, _DEADLINE_S))
+        names = asyncio.run(asyncio.wait_for(found, _COMPLETION_TIMEOUT_S))
         return [f"{folder}/{name}" for name in names]
     return []
 
@@ -58,7 +58,7 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
     node = server_of(context)
-    async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _DEADLINE_S) as client:
+    async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S) as client:
         found: list[str] = []
         if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(
             folder, is_folder=True
