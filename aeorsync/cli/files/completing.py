@@ -19,13 +19,13 @@ from aeorsync.errors import AeorError
 _COMPLETION_TIMEOUT_S: Final = 3.0
 _MAX_SHOWN: Final = 200
 _SHELL_SAFE_PATTERN: Final = re.compile(r"[\w/.,+@%=-]+")
-QUOTES: Final = "aeorsync.quotes"
+CALLER_QUOTES_KEY: Final = "aeorsync.quotes"
 """A ``meta`` key of the context, set if the caller quotes completions itself."""
 
 
 def is_plain(text: str, context: typer.Context) -> bool:
     """Whether a text is safe to offer as a completion: one word, with no shell syntax."""
-    return text.isprintable() if QUOTES in context.meta else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
+    return text.isprintable() if CALLER_QUOTES_KEY in context.meta else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
 
 
 def server_of(context: typer.Context) -> TargetNode:

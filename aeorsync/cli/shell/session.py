@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple, NoReturn, TextIO
 import typer
 from rich.text import Text
 
-from aeorsync.cli.files.completing import QUOTES, complete_path
+from aeorsync.cli.files.completing import CALLER_QUOTES_KEY, complete_path
 from aeorsync.cli.main import app
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
@@ -219,7 +219,7 @@ def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Suggestion
         arguments = (one for one in params if one.param_type_name == "argument")
         wanted = next((one for one in arguments if _is_open(context, one)), None)
     if wanted is not None:
-        context.meta[QUOTES] = True
+        context.meta[CALLER_QUOTES_KEY] = True
         found = [one.value for one in wanted.shell_complete(context, last)]
         found += _by_kind(context, wanted.metavar or "", last)
         yield from (Suggestion(shlex.quote(value)) for value in found)
