@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.files.completing import is_plain, server_of
+from aeorsync.cli.files.completing import is_safe_completion, server_of
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import AeorError
@@ -64,7 +64,7 @@ def _complete_node_names(context: typer.Context, incomplete: str, route: str) ->
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
     texts = {str(name) for name in names if name}
     return sorted(
-        text for text in texts if text.startswith(incomplete) and is_plain(text, context)
+        text for text in texts if text.startswith(incomplete) and is_safe_completion(text, context)
     )
 
 

@@ -23,7 +23,7 @@ CALLER_QUOTES_KEY: Final = "aeorsync.quotes"
 """A ``meta`` key of the context, set if the caller quotes completions itself."""
 
 
-def is_plain(text: str, context: typer.Context) -> bool:
+def is_safe_completion(text: str, context: typer.Context) -> bool:
     """Whether a text is safe to offer as a completion: one word, with no shell syntax."""
     return text.isprintable() if CALLER_QUOTES_KEY in context.meta else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
 
@@ -37,7 +37,7 @@ def server_of(context: typer.Context) -> TargetNode:
 def complete_path(context: typer.Context, incomplete: str) -> list[str]:
     """Return the paths that begin with the typed text."""
     folder, _, start = incomplete.rpartition("/")
-    if not is_plain(f"{incomplete}/", context):
+    if not is_safe_completion(f"{incomplete}/", context):
         return []
     import asyncio  # noqa: PLC0415  # takes a while to load
 
@@ -67,7 +67,7 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
         # Names that begin with `start` stand together, after `start` without its last letter.
         async with aclosing(client.list(folder, after=start[:-1])) as entries:
             async for entry in entries:
-                if entry.name.startswith(start) and is_plain(entry.name, context):
+                if entry.name.startswith(start) and is_safe_completion(entry.name, context):
                     found.append(entry.name + ("/" if entry.is_folder else ""))
                 if len(found) == _MAX_SHOWN or entry.name[: len(start)] > start:
                     break
