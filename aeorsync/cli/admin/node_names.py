@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.files.completing import is_safe_completion, server_of
+from aeorsync.cli.files.completing import is_safe_completion, server_from_context
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import AeorError
@@ -56,7 +56,7 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(server_of(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)[
+        nodes = send_request(server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)[
             "items"
         ]
     except (AeorError, OSError):

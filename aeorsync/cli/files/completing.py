@@ -28,7 +28,7 @@ def is_safe_completion(text: str, context: typer.Context) -> bool:
     return text.isprintable() if CALLER_QUOTES_KEY in context.meta else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
 
 
-def server_of(context: typer.Context) -> TargetNode:
+def server_from_context(context: typer.Context) -> TargetNode:
     """Return the server that the options on the command line select, or the default."""
     given = context.params
     return ServerOptions(given.get("url"), given.get("key"), given.get("profile")).node
@@ -57,7 +57,7 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     from aeorsync.client.calls.trees import TreeCalls  # noqa: PLC0415
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
-    node = server_of(context)
+    node = server_from_context(context)
     async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S) as client:
         found: list[str] = []
         if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(
