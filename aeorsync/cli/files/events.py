@@ -40,7 +40,7 @@ aeorsync trigger
 
 aeorsync trigger --direction push --json
 """
-_SIGNS: Final = {
+_EVENT_SYMBOLS: Final = {
     "entries_created": ("+", "green"),
     "entries_deleted": ("-", "red"),
     "conflicts_created": ("!", "yellow"),
@@ -131,7 +131,7 @@ def _print_event(event: "Event", *, as_json: bool) -> None:
 
 def event_lines(event: "Event") -> list[Text]:
     """Format an event as one line per affected path, or as a single line."""
-    sign, colour = _SIGNS.get(event.kind, ("*", "dim"))
+    sign, colour = _EVENT_SYMBOLS.get(event.kind, ("*", "dim"))
     head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
     entries = event.payload.get("entries")
     if not isinstance(entries, list):
