@@ -42,7 +42,7 @@ aeorsync find /docs --type 'text/*' --older 2026-01-01 --json
 
 aeorsync find /inbox --type file --watch
 """
-_SIGNS: Final = {"enter": ("+", "green"), "update": ("~", "yellow"), "leave": ("-", "red")}
+_CHANGE_SYMBOLS: Final = {"enter": ("+", "green"), "update": ("~", "yellow"), "leave": ("-", "red")}
 
 commands = Commands()
 
@@ -163,7 +163,7 @@ def _format_change(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
     shown = entry_name(entry, full_path=True)
     if not is_new:
         return shown
-    sign, colour = _SIGNS[change.kind]
+    sign, colour = _CHANGE_SYMBOLS[change.kind]
     return Text.assemble(
         (format_time(SystemClock().now_ms())[11:], "dim"), (f" {sign} ", colour), shown
     )
