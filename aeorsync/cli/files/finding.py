@@ -111,7 +111,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         others: dict[str, object] = {"--sort": sort != "name", "--reverse": reverse}
         others |= {"--limit": limit, "--long": long, "--snapshot": snapshot, "--fork": fork}
         reject_incompatible_flags("aeorsync find --watch", others)
-        _watch(where, filters, as_json=caller.as_json)
+        _watch_matches(where, filters, as_json=caller.as_json)
         return
 
     async def run_query(client: "BaseClient") -> "tuple[list[Entry], bool]":
@@ -134,7 +134,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
     require_genuine(entries)
 
 
-def _watch(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None:
+def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None:
     """Show what matches, and then each change, until Ctrl-C."""
 
     async def listen(client: "BaseClient") -> None:
