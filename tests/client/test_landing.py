@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.cli.files.get import State, _Downloader
+from aeorsync.cli.files.get import ReadSource, _Downloader
 from aeorsync.cli.files.transfer_report import TransferReport, progress_bar
 from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
@@ -141,7 +141,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
     server = Teller([a_page(**changes, **honest)])
     report = TransferReport()
     with progress_bar(is_quiet=True) as shown:
-        fetching = _Downloader(State(), report, shown, force=force)
+        fetching = _Downloader(ReadSource(), report, shown, force=force)
         run(fetching._download_folder(cast("Any", server), "/", folder), 60)
     assert (folder / "honest").read_bytes() == BODY
     return dict(report.problems)

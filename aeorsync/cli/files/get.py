@@ -43,7 +43,7 @@ from aeorsync.runtime.redact import printable
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class ReadSource:
     """The version, snapshot or fork to read from; all None for the present state."""
 
     version: str | None = None
@@ -51,7 +51,7 @@ class State:
     fork: str | None = None
 
 
-def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> None:
+def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) -> None:
     """Print a file, or a part of it; ``at`` is the moment to read from."""
 
     async def work(client: BaseClient) -> None:
@@ -72,7 +72,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
 def get(  # one parameter per flag
     wanted: Sequence[ServerPath],
     output: str | None,
-    state: State,
+    state: ReadSource,
     at: int | None,
     *,
     force: bool,
@@ -95,7 +95,7 @@ class _Downloader:
     """Carries out one ``aeorsync get``."""
 
     def __init__(
-        self, state: State, report: TransferReport, shown: ProgressBar, *, force: bool
+        self, state: ReadSource, report: TransferReport, shown: ProgressBar, *, force: bool
     ) -> None:
         self._source = state
         self._report = report
@@ -205,7 +205,7 @@ class _Downloader:
         client: BaseClient,
         root: SafeRoot,
         path: str,
-        state: State,
+        state: ReadSource,
         inside: str,
         to: Path,
     ) -> None:
@@ -215,7 +215,7 @@ class _Downloader:
             location = Path(f"/proc/self/fd/{folder.handle}", name(inside))
             await self._download_file(client, path, state, location, to / inside)
 
-    async def _download_named_file(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
+    async def _download_named_file(self, client: BaseClient, state: ReadSource, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
         if await bridge.run(_is_same, to, entry):
             self._report.skipped += 1
@@ -224,7 +224,7 @@ class _Downloader:
         await self._download_file(client, entry.path, state, to, to)
 
     async def _download_file(
-        self, client: BaseClient, path: str, state: State, to: Path, shown: Path
+        self, client: BaseClient, path: str, state: ReadSource, to: Path, shown: Path
     ) -> None:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
         on_progress = self._progress.told(path)
@@ -242,8 +242,8 @@ class _Downloader:
 
 
 async def _state_at(
-    client: BaseClient, path: str, state: State, at: int | None
-) -> tuple[str, State]:
+    client: BaseClient, path: str, state: ReadSource, at: int | None
+) -> tuple[str, ReadSource]:
     """Return the path and version to read at a given time, and report which version that is."""
     if at is None:
         return path, state
@@ -255,7 +255,7 @@ async def _state_at(
         else f"as it was written {format_moment(found.written_at)}"
     )
     say(Text(f"{printable(path)} {what}", "dim"), err=True)
-    return found.path or path, State(version=found.id)
+    return found.path or path, ReadSource(version=found.id)
 
 
 def _local_destination(

@@ -91,7 +91,7 @@ def cat(
 
     where = resolve_path(path, server)
     moment = parse_at_option(at, version=version, snapshot=snapshot, fork=fork)
-    get.cat(where, part, get.State(version, snapshot, fork), moment)
+    get.cat(where, part, get.ReadSource(version, snapshot, fork), moment)
 
 
 @commands.command("get", epilog=GET_EPILOG)
@@ -127,7 +127,7 @@ def get(  # noqa: PLR0913  # one parameter per flag
 
     wanted = resolve_paths(paths, caller)
     moment = parse_at_option(at, version=version, snapshot=snapshot, fork=fork)
-    state = get.State(version, snapshot, fork)
+    state = get.ReadSource(version, snapshot, fork)
     if output == "-":
         for one in wanted:
             get.cat(one, None, state, moment)
