@@ -56,7 +56,7 @@ def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) 
 
     async def work(client: BaseClient) -> None:
         start, stop = 0, None
-        path, chosen_state = await _state_at(client, where.path, state, at)
+        path, chosen_state = await _resolve_version_at(client, where.path, state, at)
         chosen = asdict(chosen_state)
         if part is not None:
             entry = await client.stat(path, follow=True, **chosen)
@@ -118,7 +118,7 @@ class _Downloader:
                 to = _local_destination(one, output, is_folder=True, several=not is_one)
                 await self._download_folder(client, one.path, to, then)
                 continue
-            path, state = await _state_at(client, one.path, self._source, at)
+            path, state = await _resolve_version_at(client, one.path, self._source, at)
             entry = await client.stat(path, follow=True, **asdict(state))
             to = _local_destination(one, output, is_folder=entry.is_folder, several=not is_one)
             if entry.is_folder:
@@ -241,7 +241,7 @@ class _Downloader:
         self._report.size += got.size
 
 
-async def _state_at(
+async def _resolve_version_at(
     client: BaseClient, path: str, state: ReadSource, at: int | None
 ) -> tuple[str, ReadSource]:
     """Return the path and version to read at a given time, and report which version that is."""
