@@ -217,7 +217,7 @@ class _Downloader:
 
     async def _download_named_file(self, client: BaseClient, state: ReadSource, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
-        if await bridge.run(_is_same, to, entry):
+        if await bridge.run(_has_same_content, to, entry):
             self._report.skipped += 1
             self._progress.told(entry.path)(entry.size, entry.size)
             return
@@ -274,7 +274,7 @@ def _local_destination(
     return to / own if is_into else to
 
 
-def _is_same(to: Path, entry: Entry) -> bool:
+def _has_same_content(to: Path, entry: Entry) -> bool:
     """Whether the local file exists and has the same content."""
     if to.is_symlink() or not to.is_file() or to.stat().st_size != entry.size:
         return False
