@@ -63,7 +63,7 @@ def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) 
             start, stop = _resolve_byte_range(part, entry.size)
         async with client.open(path, start=start, stop=stop, **chosen) as download:
             async for piece in download:
-                await bridge.run(_write, sys.stdout.buffer, piece)
+                await bridge.run(_write_and_flush, sys.stdout.buffer, piece)
 
     run_on_paths([where], work, PrivateCheck.PARENTS)
     sys.stdout.buffer.flush()
@@ -300,6 +300,6 @@ def _resolve_byte_range(text: str, size: int) -> tuple[int, int]:
     return start, stop
 
 
-def _write(out: BinaryIO, piece: bytes) -> None:
+def _write_and_flush(out: BinaryIO, piece: bytes) -> None:
     out.write(piece)
     out.flush()
