@@ -12,7 +12,7 @@ from pathlib import Path
 
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.hashes import hash_of
+from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.local_paths import server_of_synced_folder
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.synced_paths import find_local_path
@@ -60,4 +60,4 @@ def _content_hash_or_target(file: Path) -> str | None:
     if not file.is_file():
         return None
     with file.open("rb") as opened:
-        return hash_of(opened).hex()
+        return hash_open_file(opened).hex()

@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
-from aeorsync.cli.files.hashes import hash_of
+from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
@@ -279,7 +279,7 @@ def _has_same_content(to: Path, entry: Entry) -> bool:
     if to.is_symlink() or not to.is_file() or to.stat().st_size != entry.size:
         return False
     with to.open("rb") as file:
-        return hash_of(file).hex() == entry.content_hash
+        return hash_open_file(file).hex() == entry.content_hash
 
 
 def _resolve_byte_range(text: str, size: int) -> tuple[int, int]:

@@ -50,13 +50,13 @@ def _hash_file_hex(file: Path) -> str:
     """
     try:
         with file.open("rb") as opened:
-            return hash_of(opened).hex()
+            return hash_open_file(opened).hex()
     except FileNotFoundError as error:
         raise CommandError(f"{file}: no such file here", Exit.NOT_FOUND) from error
     except OSError as error:
         raise CommandError(f"{file} cannot be read: {error.strerror}") from error
 
 
-def hash_of(file: BinaryIO) -> bytes:
+def hash_open_file(file: BinaryIO) -> bytes:
     """Return the content hash of an open file. Blocking."""
     return file_digest(file, hasher).digest()  # type: ignore[arg-type]  # anything that has `update`

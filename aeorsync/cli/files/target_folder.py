@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.files.batches import IN_MEMORY_DATABASE
-from aeorsync.cli.files.hashes import hash_of
+from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
@@ -210,4 +210,4 @@ def _is_same(folder: Directory, name: str, fingerprint: Fingerprint, remote: Rem
     if fingerprint.size != remote.size:
         return False
     with os.fdopen(folder.open(name), "rb") as file:
-        return hash_of(file) == remote.content
+        return hash_open_file(file) == remote.content

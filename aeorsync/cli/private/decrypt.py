@@ -14,7 +14,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from aeorsync.cli.files.hashes import hash_of
+from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
@@ -216,6 +216,6 @@ def _is_there(folder: int, name: str, seal: Seal) -> bool:
             return True
     elif seal.kind == "file" and stat.S_ISREG(mode):
         with _open_regular_file(name, folder) as file:
-            if hash_of(file) == seal.content:
+            if hash_open_file(file) == seal.content:
                 return True
     raise ConflictError(_THERE)
