@@ -51,7 +51,7 @@ aeorsync history /docs --before 9d --commands
 aeorsync cat /docs/plan.txt --at 'yesterday 15:00'
 """
 _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in conflict": "yellow"}
-_PAGE: Final = 1000
+_PAGE_SIZE: Final = 1000
 _VERSIONS: Final = 200
 _ENTRIES: Final = 20
 _NO_VERSIONS: Final[JsonResponse] = {"history": [], "unavailable": [], "kept": [], "next": None}
@@ -178,7 +178,7 @@ async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) ->
         reply = to_json(await client.history(where.path, limit))
         del reply["versions"]
         return reply
-    url = f"/versions/history{quote(where.path)}?limit={min(limit, _PAGE)}"
+    url = f"/versions/history{quote(where.path)}?limit={min(limit, _PAGE_SIZE)}"
     reply = await client.call("GET", url)
     while reply["next"] and max(len(reply["history"]), len(reply["kept"])) < limit:
         page = await client.call("GET", f"{url}&after={quote(reply['next'])}")
