@@ -52,7 +52,7 @@ aeorsync cat /docs/plan.txt --at 'yesterday 15:00'
 """
 _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in conflict": "yellow"}
 _PAGE_SIZE: Final = 1000
-_VERSIONS: Final = 200
+_DEFAULT_VERSION_LIMIT: Final = 200
 _ENTRIES: Final = 20
 _NO_VERSIONS: Final[JsonResponse] = {"history": [], "unavailable": [], "kept": [], "next": None}
 
@@ -68,7 +68,7 @@ def history(
         typer.Option(
             min=1,
             max=100_000,
-            help=f"Versions to show ({_VERSIONS}), or lines of a timeline ({_ENTRIES}).",
+            help=f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a timeline ({_ENTRIES}).",
         ),
     ] = None,
     before: Annotated[
@@ -110,7 +110,7 @@ def history(
         reason = found.no_timeline_reason or f"{where.path} is a file"
         raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
     print_response(
-        found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json
+        found.reply, lambda it: history_lines(it, limit or _DEFAULT_VERSION_LIMIT), as_json=caller.as_json
     )
     if found.no_timeline_reason:
         say(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
@@ -131,7 +131,7 @@ async def _read(
     """Return the versions of a path and, if it is or was a directory, its timeline."""
     read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
     try:
-        reply = await _fetch_history(client, where, limit or _VERSIONS)
+        reply = await _fetch_history(client, where, limit or _DEFAULT_VERSION_LIMIT)
     except NotFoundError as unknown:
         # The root, a deleted directory, or one that exists only through its contents.
         try:
