@@ -53,7 +53,7 @@ aeorsync cat /docs/plan.txt --at 'yesterday 15:00'
 _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in conflict": "yellow"}
 _PAGE_SIZE: Final = 1000
 _DEFAULT_VERSION_LIMIT: Final = 200
-_ENTRIES: Final = 20
+_DEFAULT_TIMELINE_LIMIT: Final = 20
 _NO_VERSIONS: Final[JsonResponse] = {"history": [], "unavailable": [], "kept": [], "next": None}
 
 commands = Commands()
@@ -68,7 +68,7 @@ def history(
         typer.Option(
             min=1,
             max=100_000,
-            help=f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a timeline ({_ENTRIES}).",
+            help=f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a timeline ({_DEFAULT_TIMELINE_LIMIT}).",
         ),
     ] = None,
     before: Annotated[
@@ -129,7 +129,7 @@ async def _read(
     client: "BaseClient", where: ServerPath, limit: int | None, before_ms: int | None
 ) -> _PathHistory:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
-    read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
+    read_timeline = partial(client.timeline, where.path, limit or _DEFAULT_TIMELINE_LIMIT, before=before_ms)
     try:
         reply = await _fetch_history(client, where, limit or _DEFAULT_VERSION_LIMIT)
     except NotFoundError as unknown:
