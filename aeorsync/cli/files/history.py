@@ -91,7 +91,7 @@ def history(
     try:
         with hint_if_not_synced_yet(where):
             found = run_on_paths(
-                [where], lambda client: _read(client, where, limit, before_ms), PrivateCheck.MARKER
+                [where], lambda client: _read_history_and_timeline(client, where, limit, before_ms), PrivateCheck.MARKER
             )
     except CommandError as error:
         if error.exit_code == Exit.NOT_FOUND and (hint := _explain_no_versions(where)):
@@ -125,7 +125,7 @@ class _PathHistory(NamedTuple):
     no_timeline_reason: str = ""  # why a directory has no timeline
 
 
-async def _read(
+async def _read_history_and_timeline(
     client: "BaseClient", where: ServerPath, limit: int | None, before_ms: int | None
 ) -> _PathHistory:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
