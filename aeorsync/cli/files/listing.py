@@ -81,7 +81,7 @@ FolderArgument = Annotated[
     str, typer.Argument(metavar="[PATH]", help=PATH_HELP, autocompletion=complete_path)
 ]
 
-_NAMED: Final = 10
+_MAX_NAMED_PATHS: Final = 10
 
 commands = Commands()
 
@@ -196,8 +196,8 @@ def _require_complete(past: "PastListing") -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:
-        more = f" and {len(unknown) - _NAMED:,} more" if len(unknown) > _NAMED else ""
-        names = join_printable(unknown[:_NAMED]) + more
+        more = f" and {len(unknown) - _MAX_NAMED_PATHS:,} more" if len(unknown) > _MAX_NAMED_PATHS else ""
+        names = join_printable(unknown[:_MAX_NAMED_PATHS]) + more
         problems.append(f"not listed, because no version of that time is kept: {names}")
     if past.private:
         roots = join_printable(past.private)
