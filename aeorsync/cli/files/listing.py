@@ -135,7 +135,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     moment = parse_at_option(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
     if moment is not None:
         field = parse_sort_field(sort)
-        past = _list_past(where, moment, recursive=recursive)
+        past = _list_at_time(where, moment, recursive=recursive)
         shown = [one for one in past.entries if not (recursive and one.is_folder)]
         shown = _in_order(shown, field, descending=reverse)
         if caller.as_json:
@@ -172,7 +172,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     require_genuine(entries)
 
 
-def _list_past(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
+def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
     from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
 
     return run_on_paths(
