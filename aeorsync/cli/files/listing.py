@@ -137,7 +137,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         field = parse_sort_field(sort)
         past = _list_at_time(where, moment, recursive=recursive)
         shown = [one for one in past.entries if not (recursive and one.is_folder)]
-        shown = _in_order(shown, field, descending=reverse)
+        shown = _sort_entries(shown, field, descending=reverse)
         if caller.as_json:
             say_entries_json(where, shown, is_more=False)
         else:
@@ -182,7 +182,7 @@ def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "PastLi
     )
 
 
-def _in_order(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
+def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
     """Sort entries as a node does: folders come first, and the name breaks a tie."""
     entries = sorted(entries, key=lambda one: one.name.casefold())
     if field == "mtime":
