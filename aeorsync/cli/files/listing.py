@@ -143,7 +143,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         else:
             say_entries(shown, full_path=recursive, long=long)
         require_genuine(shown)
-        _require_complete(past)
+        _require_complete_listing(past)
         return
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after continues where this listing ends
@@ -192,7 +192,7 @@ def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "l
     return sorted(reversed(entries) if descending else entries, key=lambda one: not one.is_folder)
 
 
-def _require_complete(past: "PastListing") -> None:
+def _require_complete_listing(past: "PastListing") -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:
