@@ -14,7 +14,7 @@ from aeorsync.cli.files.listing import (
     entry_name,
     first_entries,
     parse_sort_field,
-    require_genuine,
+    require_no_forged_entries,
     say_entries,
     say_entries_json,
 )
@@ -131,7 +131,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         say_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, full_path=True, long=long)
-    require_genuine(entries)
+    require_no_forged_entries(entries)
 
 
 def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None:

@@ -142,7 +142,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
             say_entries_json(where, shown, is_more=False)
         else:
             say_entries(shown, full_path=recursive, long=long)
-        require_genuine(shown)
+        require_no_forged_entries(shown)
         _require_complete_listing(past)
         return
     if limit is not None and after is None and sort == "name" and not reverse:
@@ -169,7 +169,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         say_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, full_path=recursive, long=long)
-    require_genuine(entries)
+    require_no_forged_entries(entries)
 
 
 def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
@@ -207,7 +207,7 @@ def _require_complete_listing(past: "PastListing") -> None:
         raise CommandError("; ".join(problems), Exit.PROBLEMS, is_reported=True)
 
 
-def require_genuine(entries: "Sequence[Entry]") -> None:
+def require_no_forged_entries(entries: "Sequence[Entry]") -> None:
     """Raise `CommandError` if entries of a private folder that were shown are forged."""
     forged = [(one.path, flaw) for one in entries if (flaw := getattr(one, "flaw", ""))]
     if forged:
@@ -251,7 +251,7 @@ def tree(
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
         say(*_render_tree(where, entries))
-    require_genuine(entries)
+    require_no_forged_entries(entries)
 
 
 @commands.command("stat", epilog=STAT_EPILOG)
