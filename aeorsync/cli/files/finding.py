@@ -16,7 +16,7 @@ from aeorsync.cli.files.listing import (
     parse_sort_field,
     require_no_forged_entries,
     say_entries,
-    say_entries_json,
+    print_entries_json,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
@@ -128,7 +128,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
 
     entries, is_more = run_on_paths([where], run_query, PrivateCheck.MARKER)
     if caller.as_json:
-        say_entries_json(where, entries, is_more=is_more)
+        print_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, full_path=True, long=long)
     require_no_forged_entries(entries)

@@ -139,7 +139,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         shown = [one for one in past.entries if not (recursive and one.is_folder)]
         shown = _sort_entries(shown, field, descending=reverse)
         if caller.as_json:
-            say_entries_json(where, shown, is_more=False)
+            print_entries_json(where, shown, is_more=False)
         else:
             say_entries(shown, full_path=recursive, long=long)
         require_no_forged_entries(shown)
@@ -166,7 +166,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
 
     entries, is_more = run_on_paths([where], list_entries, PrivateCheck.MARKER)
     if caller.as_json:
-        say_entries_json(where, entries, is_more=is_more)
+        print_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, full_path=recursive, long=long)
     require_no_forged_entries(entries)
@@ -216,7 +216,7 @@ def require_no_forged_entries(entries: "Sequence[Entry]") -> None:
         raise CommandError(text, Exit.PROBLEMS, is_reported=True)
 
 
-def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
+def print_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
     """Print entries as JSON, and whether there are more."""
     items = [entry_json(entry) for entry in entries]
     say_json({"path": where.path, "items": items, "more": is_more})
