@@ -15,7 +15,7 @@ from aeorsync.cli.files.listing import (
     first_entries,
     parse_sort_field,
     require_no_forged_entries,
-    say_entries,
+    print_entries,
     print_entries_json,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
@@ -130,7 +130,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
     if caller.as_json:
         print_entries_json(where, entries, is_more=is_more)
     else:
-        say_entries(entries, full_path=True, long=long)
+        print_entries(entries, full_path=True, long=long)
     require_no_forged_entries(entries)
 
 

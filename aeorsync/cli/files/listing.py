@@ -141,7 +141,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         if caller.as_json:
             print_entries_json(where, shown, is_more=False)
         else:
-            say_entries(shown, full_path=recursive, long=long)
+            print_entries(shown, full_path=recursive, long=long)
         require_no_forged_entries(shown)
         _require_complete_listing(past)
         return
@@ -168,7 +168,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     if caller.as_json:
         print_entries_json(where, entries, is_more=is_more)
     else:
-        say_entries(entries, full_path=recursive, long=long)
+        print_entries(entries, full_path=recursive, long=long)
     require_no_forged_entries(entries)
 
 
@@ -222,7 +222,7 @@ def print_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more
     say_json({"path": where.path, "items": items, "more": is_more})
 
 
-def say_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) -> None:
+def print_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) -> None:
     """Print entries by name or full path. ``long`` adds sizes and times."""
     if long:
         say(*entry_rows(entries, full_path=full_path))
