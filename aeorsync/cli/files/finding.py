@@ -11,7 +11,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
-    entry_name,
+    format_entry_name,
     first_entries,
     parse_sort_field,
     require_no_forged_entries,
@@ -160,7 +160,7 @@ def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool)
 
 
 def _format_change(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
-    shown = entry_name(entry, full_path=True)
+    shown = format_entry_name(entry, full_path=True)
     if not is_new:
         return shown
     sign, colour = _CHANGE_SYMBOLS[change.kind]

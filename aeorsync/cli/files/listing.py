@@ -227,7 +227,7 @@ def print_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) ->
     if long:
         say(*entry_rows(entries, full_path=full_path))
     else:
-        say(*(entry_name(entry, full_path=full_path) for entry in entries))
+        say(*(format_entry_name(entry, full_path=full_path) for entry in entries))
 
 
 @commands.command("tree", epilog=TREE_EPILOG)
@@ -357,14 +357,14 @@ def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
         (
             size(entry.size) if entry.kind == "file" else "-",
             format_time(entry.mtime or entry.updated_at),
-            entry_name(entry, full_path=full_path),
+            format_entry_name(entry, full_path=full_path),
         )
         for entry in entries
     )
     return aligned_lines(("SIZE", "MODIFIED", "NAME"), rows)
 
 
-def entry_name(entry: "Entry", *, full_path: bool) -> Text:
+def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
     """Return an entry's name or full path, with its link target and conflict status."""
     shown = name(entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable)
     if entry.is_folder:
@@ -384,7 +384,7 @@ def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[Rend
     for entry in entries:
         above = folders.get(entry.path.rpartition("/")[0])
         if above is not None:
-            branch = above.add(entry_name(entry, full_path=False))
+            branch = above.add(format_entry_name(entry, full_path=False))
             if entry.is_folder:
                 folders[entry.path] = branch
     files = [entry for entry in entries if entry.kind == "file"]
