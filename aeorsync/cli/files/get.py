@@ -14,7 +14,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.hashes import hash_open_file
-from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
+from aeorsync.cli.files.past_folder import FolderAtTime, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
     Job,
@@ -130,7 +130,7 @@ class _Downloader:
         await run_jobs(files, self._report, raise_errors=is_one)
 
     async def _download_folder(
-        self, client: BaseClient, path: str, to: Path, then: PastFolder | None = None
+        self, client: BaseClient, path: str, to: Path, then: FolderAtTime | None = None
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._resolve_real_path(client, path)

@@ -16,7 +16,7 @@ from aeorsync.wire.headers import parse_closed
 
 
 @dataclass(slots=True)
-class PastFolder:
+class FolderAtTime:
     """The differences between a folder now and at an earlier time.
 
     Attributes:
@@ -92,9 +92,9 @@ class PastFolder:
                 self.sources[path] = source
 
 
-async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None:
+async def folder_at(client: BaseClient, path: str, at: int) -> FolderAtTime | None:
     """Return a folder's differences from an earlier time, or None if it was not a folder."""
-    then = PastFolder(path, at)
+    then = FolderAtTime(path, at)
     await then.ask(client)
     if path in then.changes:
         return then if then.changes[path].kind == "directory" else None

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.past_folder import PastFolder, folder_at
+from aeorsync.cli.files.past_folder import FolderAtTime, folder_at
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
@@ -81,7 +81,7 @@ async def list_at(
 
 
 async def _list_current_entries(
-    client: BaseClient, then: PastFolder, *, recursive: bool
+    client: BaseClient, then: FolderAtTime, *, recursive: bool
 ) -> list[Entry]:
     """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
@@ -102,7 +102,7 @@ async def _list_current_entries(
     return children + inner
 
 
-def _changed_children(then: PastFolder) -> set[str]:
+def _changed_children(then: FolderAtTime) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
     return {
         _direct_child_path(then.path, at) for at in (*then.changes, *then.unknown, *then.private)
