@@ -14,7 +14,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.hashes import hash_open_file
-from aeorsync.cli.files.past_folder import FolderAtTime, folder_at, state_of
+from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
     Job,
@@ -113,7 +113,7 @@ class _Downloader:
         is_one = len(wanted) == 1
         files: list[Job] = []
         for one in wanted:
-            then = None if at is None else await folder_at(client, one.path, at)
+            then = None if at is None else await fetch_folder_at_time(client, one.path, at)
             if then is not None:
                 to = _local_destination(one, output, is_folder=True, several=not is_one)
                 await self._download_folder(client, one.path, to, then)

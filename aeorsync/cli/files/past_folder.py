@@ -92,7 +92,7 @@ class FolderAtTime:
                 self.sources[path] = source
 
 
-async def folder_at(client: BaseClient, path: str, at: int) -> FolderAtTime | None:
+async def fetch_folder_at_time(client: BaseClient, path: str, at: int) -> FolderAtTime | None:
     """Return a folder's differences from an earlier time, or None if it was not a folder."""
     then = FolderAtTime(path, at)
     await then.ask(client)

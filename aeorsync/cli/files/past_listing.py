@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.past_folder import FolderAtTime, folder_at
+from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
@@ -36,7 +36,7 @@ async def list_at(
     Raises:
         NotFoundError: Nothing was there.
     """
-    then = await folder_at(client, path, at_ms)
+    then = await fetch_folder_at_time(client, path, at_ms)
     if then is None:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
