@@ -14,7 +14,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.hashes import hash_open_file
-from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time, state_of
+from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time, to_remote_state
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
     Job,
@@ -197,7 +197,7 @@ class _Downloader:
                 raise BadRequestError(
                     f"the server listed {entry.path!r}, which is outside the folder"
                 )
-            found[inside] = state_of(entry)
+            found[inside] = to_remote_state(entry)
         return found
 
     async def _download_file_in_folder(

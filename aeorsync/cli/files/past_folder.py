@@ -88,7 +88,7 @@ class FolderAtTime:
                 found[inside] = RemoteState(Kind.DIRECTORY)
             else:
                 source = change.was_at or path, change.version
-                found[inside] = state_of(await client.stat(source[0], version=source[1]))
+                found[inside] = to_remote_state(await client.stat(source[0], version=source[1]))
                 self.sources[path] = source
 
 
@@ -105,7 +105,7 @@ async def fetch_folder_at_time(client: BaseClient, path: str, at: int) -> Folder
     return then if is_folder else None
 
 
-def state_of(entry: Entry) -> RemoteState:
+def to_remote_state(entry: Entry) -> RemoteState:
     """Return an entry's state without its chunks, so that it is downloaded separately."""
     content = (entry.target or "").encode()
     if not content and entry.content_hash:
