@@ -39,7 +39,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.cli.files.past_listing import PastListing
+    from aeorsync.cli.files.past_listing import ListingAtTime
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Entry
 
@@ -172,7 +172,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     require_no_forged_entries(entries)
 
 
-def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
+def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "ListingAtTime":
     from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
 
     return run_on_paths(
@@ -192,7 +192,7 @@ def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "l
     return sorted(reversed(entries) if descending else entries, key=lambda one: not one.is_folder)
 
 
-def _require_complete_listing(past: "PastListing") -> None:
+def _require_complete_listing(past: "ListingAtTime") -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:

@@ -14,7 +14,7 @@ from aeorsync.errors import NotFoundError
 
 
 @dataclass(frozen=True, slots=True)
-class PastListing:
+class ListingAtTime:
     """The entries of a folder or of all below it, or the entry of one file.
 
     Attributes:
@@ -30,7 +30,7 @@ class PastListing:
 
 async def list_at(
     client: BaseClient, path: str, at_ms: int, *, recursive: bool = True
-) -> PastListing:
+) -> ListingAtTime:
     """Return what was at a path and in it; if ``recursive``, also in its subdirectories.
 
     Raises:
@@ -40,7 +40,7 @@ async def list_at(
     if then is None:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
-        return PastListing([_renamed(entry, path)], [], [])
+        return ListingAtTime([_renamed(entry, path)], [], [])
     found = {
         entry.path: entry
         for entry in await _list_current_entries(client, then, recursive=recursive)
@@ -77,7 +77,7 @@ async def list_at(
     ordered = sorted(filter(is_listed, found), key=lambda at: at.split("/"))
     unknown_paths = sorted(filter(is_listed, set(then.unknown)))
     private = [*filter(is_listed, then.private)]
-    return PastListing([found[at] for at in ordered], unknown_paths, private)
+    return ListingAtTime([found[at] for at in ordered], unknown_paths, private)
 
 
 async def _list_current_entries(
