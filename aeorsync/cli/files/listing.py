@@ -173,11 +173,11 @@ def ls(  # noqa: PLR0913  # one parameter per flag
 
 
 def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "ListingAtTime":
-    from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.files.past_listing import list_at_time  # noqa: PLC0415  # loads HTTP
 
     return run_on_paths(
         [where],
-        lambda client: list_at(client, where.path, moment, recursive=recursive),
+        lambda client: list_at_time(client, where.path, moment, recursive=recursive),
         PrivateCheck.MARKER,
     )
 

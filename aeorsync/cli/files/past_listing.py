@@ -28,7 +28,7 @@ class ListingAtTime:
     private: list[str]
 
 
-async def list_at(
+async def list_at_time(
     client: BaseClient, path: str, at_ms: int, *, recursive: bool = True
 ) -> ListingAtTime:
     """Return what was at a path and in it; if ``recursive``, also in its subdirectories.
