@@ -66,7 +66,7 @@ async def list_at_time(
             found.pop(changed, None)
         elif changed != path:
             found[changed] = (
-                await _entry_of(client, change) if is_listed(changed) else Entry(path=changed)
+                await _entry_from_change(client, change) if is_listed(changed) else Entry(path=changed)
             )
     doubtful = implied if recursive else implied & _changed_children(then)
     found = {at: one for at, one in found.items() if at not in doubtful or one.created_at}
@@ -114,7 +114,7 @@ def _direct_child_path(folder: str, path: str) -> str:
     return "/".join(path.split("/")[: folder.rstrip("/").count("/") + 2])
 
 
-async def _entry_of(client: BaseClient, change: MomentChange) -> Entry:
+async def _entry_from_change(client: BaseClient, change: MomentChange) -> Entry:
     if change.kind == "symlink":  # a change does not have the target
         entry = await client.stat(change.was_at or change.path, version=change.version)
     else:
