@@ -40,7 +40,7 @@ async def list_at_time(
     if then is None:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
-        return ListingAtTime([_renamed(entry, path)], [], [])
+        return ListingAtTime([_with_path(entry, path)], [], [])
     found = {
         entry.path: entry
         for entry in await _list_current_entries(client, then, recursive=recursive)
@@ -73,7 +73,7 @@ async def list_at_time(
     for inner in list(found):
         for folder in paths.ancestors(paths.TreePath(inner)):
             if len(folder) > len(path) and folder not in found:
-                found[folder] = _renamed(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
+                found[folder] = _with_path(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
     ordered = sorted(filter(is_listed, found), key=lambda at: at.split("/"))
     unknown_paths = sorted(filter(is_listed, set(then.unknown)))
     private = [*filter(is_listed, then.private)]
@@ -127,8 +127,8 @@ async def _entry_from_change(client: BaseClient, change: MomentChange) -> Entry:
             updated_at=written,
             version=change.version,
         )
-    return _renamed(entry, change.path)
+    return _with_path(entry, change.path)
 
 
-def _renamed(entry: Entry, path: str) -> Entry:
+def _with_path(entry: Entry, path: str) -> Entry:
     return replace(entry, path=path, name=path.rpartition("/")[2])
