@@ -45,7 +45,7 @@ aeorsync purge /notes/plan.txt --old-versions
 
 aeorsync purge --status
 """
-PURGES: Final = "/system/purges"
+PURGES_ROUTE: Final = "/system/purges"
 _LONG_S: Final = 3600.0
 """The timeout for searching all snapshots and writing the deletions."""
 _MAX_POLLS: Final = 60
@@ -148,7 +148,7 @@ def purge(
 def _show_status(path: str | None, caller: RequestOptions) -> None:
     """Show all purges, or those that concern a path; fail while a node has not done one."""
     where = None if path is None else resolve_path(path, caller)
-    reply = send_request(caller.node if where is None else where.node, "GET", PURGES)
+    reply = send_request(caller.node if where is None else where.node, "GET", PURGES_ROUTE)
     if where is not None:
         stored_path, is_root = _resolve_stored_path(where)
         own = {stored_path, stored_path + SUFFIX} if is_root else {stored_path}
@@ -210,7 +210,7 @@ def preview(where: ServerPath, stored_path: str, *, old_versions: bool = False) 
     """Return a preview of what a purge would remove."""
     request = {"path": stored_path, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:
-        found = send_request(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
+        found = send_request(where.node, "POST", PURGES_ROUTE, request, deadline_s=_LONG_S)
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
             raise CommandError(_TOO_OLD.format(where.node.url)) from error
@@ -223,7 +223,7 @@ def start(
 ) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
-    return send_request(node, "POST", PURGES, request, deadline_s=_LONG_S)
+    return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_LONG_S)
 
 
 def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
@@ -302,7 +302,7 @@ def await_nodes(node: TargetNode, name: str) -> JsonResponse:
 
 
 def _fetch_purge_status(node: TargetNode, name: str) -> JsonResponse:
-    return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
+    return next(one for one in send_request(node, "GET", PURGES_ROUTE)["items"] if one["id"] == name)
 
 
 def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:

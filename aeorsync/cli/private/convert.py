@@ -136,7 +136,7 @@ def _preview(where: ServerPath, path: str) -> JsonResponse | None:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
     send_request(
-        where.node, "GET", purge.PURGES
+        where.node, "GET", purge.PURGES_ROUTE
     )  # a node that is too old for purges also says 404
     return None
 
@@ -203,7 +203,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Itera
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     if purges:
         purge.await_nodes(where.node, str(purges[-1]["id"]))
-    states = send_request(where.node, "GET", purge.PURGES)["items"]
+    states = send_request(where.node, "GET", purge.PURGES_ROUTE)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
     if pending := dict.fromkeys(purge.why_pending(node) for node in nodes if not node["done"]):
         yield from pending
