@@ -46,7 +46,7 @@ aeorsync purge /notes/plan.txt --old-versions
 aeorsync purge --status
 """
 PURGES_ROUTE: Final = "/system/purges"
-_LONG_S: Final = 3600.0
+_PURGE_TIMEOUT_S: Final = 3600.0
 """The timeout for searching all snapshots and writing the deletions."""
 _MAX_POLLS: Final = 60
 """The maximum number of times to poll the reachable nodes for completion."""
@@ -210,7 +210,7 @@ def preview(where: ServerPath, stored_path: str, *, old_versions: bool = False) 
     """Return a preview of what a purge would remove."""
     request = {"path": stored_path, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:
-        found = send_request(where.node, "POST", PURGES_ROUTE, request, deadline_s=_LONG_S)
+        found = send_request(where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
             raise CommandError(_TOO_OLD.format(where.node.url)) from error
@@ -223,7 +223,7 @@ def start(
 ) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
-    return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_LONG_S)
+    return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
 
 
 def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
