@@ -51,7 +51,7 @@ _PURGE_TIMEOUT_S: Final = 3600.0
 _MAX_POLLS: Final = 60
 """The maximum number of times to poll the reachable nodes for completion."""
 _POLL_INTERVAL_S: Final = 1.0
-_SHOWN: Final = 5
+_MAX_NAMES_SHOWN: Final = 5
 _WIDTH: Final = 80
 _SYNCED: Final = "Synced folders delete their copies at their next sync, on every computer."
 _STAYS: Final = (
@@ -284,8 +284,8 @@ def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool)
 
 
 def _format_first_names(names: Sequence[str]) -> str:
-    more = len(names) - _SHOWN
-    return join_printable(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    more = len(names) - _MAX_NAMES_SHOWN
+    return join_printable(names[:_MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
 def await_nodes(node: TargetNode, name: str) -> JsonResponse:
