@@ -53,7 +53,7 @@ _MAX_POLLS: Final = 60
 _POLL_INTERVAL_S: Final = 1.0
 _MAX_NAMES_SHOWN: Final = 5
 _WIDTH: Final = 80
-_SYNCED: Final = "Synced folders delete their copies at their next sync, on every computer."
+_SYNCED_FOLDERS_NOTICE: Final = "Synced folders delete their copies at their next sync, on every computer."
 _STAYS: Final = (
     "Exports, backups, downloads, edited copies and copies under other names are not "
     "removed. If a password leaked, change it first."
@@ -138,7 +138,7 @@ def purge(
         reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json
     )
     if not (caller.as_json or is_root):
-        say(Text(_CURRENT_STAYS if old_versions else _SYNCED), err=True)
+        say(Text(_CURRENT_STAYS if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
         if not is_inside:
             say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
@@ -258,7 +258,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
         yield Text(_CURRENT_STAYS)
         yield Text(_OLD_STAY)
         return
-    yield Text(_SYNCED, "yellow")
+    yield Text(_SYNCED_FOLDERS_NOTICE, "yellow")
     yield Text("To keep the current files, and remove only their history:")
     yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
     yield Text(_STAYS)
