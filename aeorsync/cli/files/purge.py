@@ -54,7 +54,7 @@ _POLL_INTERVAL_S: Final = 1.0
 _MAX_NAMES_SHOWN: Final = 5
 _WIDTH: Final = 80
 _SYNCED_FOLDERS_NOTICE: Final = "Synced folders delete their copies at their next sync, on every computer."
-_STAYS: Final = (
+_COPIES_REMAIN_NOTICE: Final = (
     "Exports, backups, downloads, edited copies and copies under other names are not "
     "removed. If a password leaked, change it first."
 )
@@ -261,7 +261,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
     yield Text(_SYNCED_FOLDERS_NOTICE, "yellow")
     yield Text("To keep the current files, and remove only their history:")
     yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
-    yield Text(_STAYS)
+    yield Text(_COPIES_REMAIN_NOTICE)
 
 
 def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
