@@ -58,7 +58,7 @@ _COPIES_REMAIN_NOTICE: Final = (
     "Exports, backups, downloads, edited copies and copies under other names are not "
     "removed. If a password leaked, change it first."
 )
-_CURRENT_STAYS: Final = "The current files are kept, including in synced folders."
+_CURRENT_KEPT_NOTICE: Final = "The current files are kept, including in synced folders."
 _OLD_STAY: Final = (
     "Exports, backups, downloads and folders that have not synced yet keep what they have."
     " If a password leaked, change it first."
@@ -138,7 +138,7 @@ def purge(
         reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json
     )
     if not (caller.as_json or is_root):
-        say(Text(_CURRENT_STAYS if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
+        say(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
         if not is_inside:
             say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
@@ -255,7 +255,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
     if old_versions:
         if found["snapshots"]:
             yield Text(_SNAPSHOTS_LOSE, "yellow")
-        yield Text(_CURRENT_STAYS)
+        yield Text(_CURRENT_KEPT_NOTICE)
         yield Text(_OLD_STAY)
         return
     yield Text(_SYNCED_FOLDERS_NOTICE, "yellow")
