@@ -59,7 +59,7 @@ _COPIES_REMAIN_NOTICE: Final = (
     "removed. If a password leaked, change it first."
 )
 _CURRENT_KEPT_NOTICE: Final = "The current files are kept, including in synced folders."
-_OLD_STAY: Final = (
+_OLD_COPIES_NOTICE: Final = (
     "Exports, backups, downloads and folders that have not synced yet keep what they have."
     " If a password leaked, change it first."
 )
@@ -256,7 +256,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
         if found["snapshots"]:
             yield Text(_SNAPSHOTS_LOSE, "yellow")
         yield Text(_CURRENT_KEPT_NOTICE)
-        yield Text(_OLD_STAY)
+        yield Text(_OLD_COPIES_NOTICE)
         return
     yield Text(_SYNCED_FOLDERS_NOTICE, "yellow")
     yield Text("To keep the current files, and remove only their history:")
