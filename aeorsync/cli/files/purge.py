@@ -63,7 +63,7 @@ _OLD_COPIES_NOTICE: Final = (
     "Exports, backups, downloads and folders that have not synced yet keep what they have."
     " If a password leaked, change it first."
 )
-_SNAPSHOTS_LOSE: Final = "A snapshot that holds an old version of a file loses that file."
+_SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
 _SIGN: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED: Final = "A private folder that was at this path is kept. To purge it: {}"
 _MOVED: Final = "Nodes cannot identify copies of private files, or their earlier paths."
@@ -254,7 +254,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
     """Describe what happens to copies outside the nodes."""
     if old_versions:
         if found["snapshots"]:
-            yield Text(_SNAPSHOTS_LOSE, "yellow")
+            yield Text(_SNAPSHOT_LOSS_NOTICE, "yellow")
         yield Text(_CURRENT_KEPT_NOTICE)
         yield Text(_OLD_COPIES_NOTICE)
         return
