@@ -64,7 +64,7 @@ _OLD_COPIES_NOTICE: Final = (
     " If a password leaked, change it first."
 )
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
-_SIGN: Final = "The private folder itself is kept. To purge it: {}"
+_PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED: Final = "A private folder that was at this path is kept. To purge it: {}"
 _MOVED: Final = "Nodes cannot identify copies of private files, or their earlier paths."
 _TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
@@ -111,7 +111,7 @@ def purge(
     if not caller.as_json:
         say(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
-            say(Text(_SIGN.format(_purge_command(where, where.path + SUFFIX))), err=True)
+            say(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
         else:
             say(*_consequences(where, found, old_versions=old_versions), err=True)
             say(*_left_elsewhere(where, found, is_private=is_inside), err=True)
