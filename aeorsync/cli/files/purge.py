@@ -65,7 +65,7 @@ _OLD_COPIES_NOTICE: Final = (
 )
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
-_DELETED: Final = "A private folder that was at this path is kept. To purge it: {}"
+_DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
 _MOVED: Final = "Nodes cannot identify copies of private files, or their earlier paths."
 _TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 
@@ -276,7 +276,7 @@ def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool)
             "yellow",
         )
     if _was_root(where):
-        yield Text(_DELETED.format(_purge_command(where, where.path + SUFFIX)))
+        yield Text(_DELETED_PRIVATE_NOTICE.format(_purge_command(where, where.path + SUFFIX)))
     elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
         yield Text(
             f"Versions under earlier paths are kept: {_format_first_names(earlier)}", "yellow"
