@@ -66,7 +66,7 @@ _OLD_COPIES_NOTICE: Final = (
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
-_MOVED: Final = "Nodes cannot identify copies of private files, or their earlier paths."
+_PRIVATE_COPIES_NOTICE: Final = "Nodes cannot identify copies of private files, or their earlier paths."
 _TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 
 commands = Commands()
@@ -267,7 +267,7 @@ def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool)
 def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
     """Describe what remains on the nodes under other paths."""
     if is_private:
-        yield Text(_MOVED)
+        yield Text(_PRIVATE_COPIES_NOTICE)
         return
     if found["copies"]:
         yield Text(
