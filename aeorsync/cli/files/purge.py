@@ -67,7 +67,7 @@ _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file l
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
 _PRIVATE_COPIES_NOTICE: Final = "Nodes cannot identify copies of private files, or their earlier paths."
-_TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
+_NODE_TOO_OLD_ERROR: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 
 commands = Commands()
 
@@ -213,7 +213,7 @@ def preview(where: ServerPath, stored_path: str, *, old_versions: bool = False) 
         found = send_request(where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
-            raise CommandError(_TOO_OLD.format(where.node.url)) from error
+            raise CommandError(_NODE_TOO_OLD_ERROR.format(where.node.url)) from error
         raise CommandError(error.message.replace(stored_path, where.path), error.exit_code) from error
     return {**found, "path": where.path}
 
