@@ -155,14 +155,14 @@ def _show_status(path: str | None, caller: RequestOptions) -> None:
         reply["items"] = [
             {**one, "path": where.path} if one["path"] in own else one
             for one in reply["items"]
-            if one["path"] in own or _overlap(one["path"], stored_path)
+            if one["path"] in own or _paths_overlap(one["path"], stored_path)
         ]
     caller.show(reply, _draw_all)
     if any(map(_unfinished_nodes, reply["items"])):
         raise CommandError("a purge is not complete", Exit.PROBLEMS, is_reported=True)
 
 
-def _overlap(one: str, other: str) -> bool:
+def _paths_overlap(one: str, other: str) -> bool:
     """Whether one of two paths is inside the other."""
     return one.startswith(f"{other.rstrip('/')}/") or other.startswith(f"{one}/")
 
