@@ -198,7 +198,7 @@ def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
     return run_on_paths([where], locate, PrivateCheck.PARENTS)
 
 
-def _was_root(where: ServerPath) -> bool:
+def _was_private_root(where: ServerPath) -> bool:
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415  # loads HTTP
 
     return run_with_client(
@@ -275,7 +275,7 @@ def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool)
             f"{_format_first_names(found['copies'])}",
             "yellow",
         )
-    if _was_root(where):
+    if _was_private_root(where):
         yield Text(_DELETED_PRIVATE_NOTICE.format(_purge_command(where, where.path + SUFFIX)))
     elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
         yield Text(
