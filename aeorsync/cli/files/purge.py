@@ -107,7 +107,7 @@ def purge(
     is_inside = stored_path != where.path
     if old_versions and is_root:
         stored_path, is_root, is_inside = stored_path + SUFFIX, False, True
-    found = preview(where, stored_path, old_versions=old_versions)
+    found = preview_purge(where, stored_path, old_versions=old_versions)
     if not caller.as_json:
         say(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
@@ -120,7 +120,7 @@ def purge(
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
         run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.PARENTS)
-        before, found = found, preview(where, stored_path)
+        before, found = found, preview_purge(where, stored_path)
         if not yes and any(found[field] > before[field] for field in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
@@ -206,7 +206,7 @@ def _was_private_root(where: ServerPath) -> bool:
     )
 
 
-def preview(where: ServerPath, stored_path: str, *, old_versions: bool = False) -> JsonResponse:
+def preview_purge(where: ServerPath, stored_path: str, *, old_versions: bool = False) -> JsonResponse:
     """Return a preview of what a purge would remove."""
     request = {"path": stored_path, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:

@@ -131,7 +131,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
 def _preview(where: ServerPath, path: str) -> JsonResponse | None:
     """Return what a purge of a path would remove; None if nothing is known of it."""
     try:
-        return purge.preview(where, path)
+        return purge.preview_purge(where, path)
     except CommandError as error:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
