@@ -124,7 +124,7 @@ def purge(
         if not yes and any(found[field] > before[field] for field in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
-    done = start(where.node, stored_path, None if yes else found["seen"], old_versions=old_versions)
+    done = start_purge(where.node, stored_path, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
 
@@ -218,7 +218,7 @@ def preview_purge(where: ServerPath, stored_path: str, *, old_versions: bool = F
     return {**found, "path": where.path}
 
 
-def start(
+def start_purge(
     node: TargetNode, path: str, seen: str | None, *, old_versions: bool = False
 ) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""

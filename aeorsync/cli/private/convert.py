@@ -86,7 +86,7 @@ def convert_folder(
     # The deleted staging copy would outlive later purges in the private folder.
     for path in (root + STAGING_SUFFIX + SUFFIX, root + STAGING_SUFFIX):
         if _preview(where, path) is not None:
-            purge.start(where.node, path, None)
+            purge.start_purge(where.node, path, None)
     remaining = list(_remaining_plaintext(where, purges))
     _report(local, where, files, remaining, as_json=caller.as_json)
 
@@ -189,7 +189,7 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
 
     async def run(seen: str) -> bool:
         try:
-            purges.append(await bridge.run(purge.start, where.node, where.path, seen))
+            purges.append(await bridge.run(purge.start_purge, where.node, where.path, seen))
         except CommandError as error:
             if not isinstance(error.__cause__, PreconditionError):
                 raise
