@@ -119,7 +119,7 @@ def purge(
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
-        run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.PARENTS)
+        run_on_paths([where], lambda client: _delete_in_private_folder(client, where.path), PrivateCheck.PARENTS)
         before, found = found, preview_purge(where, stored_path)
         if not yes and any(found[field] > before[field] for field in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
@@ -231,7 +231,7 @@ def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
     return {"old_versions": True} if old_versions else {}
 
 
-async def _delete(client: "BaseClient", path: str) -> None:
+async def _delete_in_private_folder(client: "BaseClient", path: str) -> None:
     """Delete through the private folder, since its clients ignore unauthenticated deletions."""
     with suppress(NotFoundError):
         await client.delete(path, recursive=True)
