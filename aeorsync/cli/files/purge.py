@@ -113,7 +113,7 @@ def purge(
         if is_root:
             say(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
         else:
-            say(*_consequences(where, found, old_versions=old_versions), err=True)
+            say(*_describe_consequences(where, found, old_versions=old_versions), err=True)
             say(*_left_elsewhere(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += printable(where.path)
@@ -250,7 +250,7 @@ def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
     return Text(f"{printable(str(found['path']))}: {what}{also}")
 
 
-def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
+def _describe_consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
     """Describe what happens to copies outside the nodes."""
     if old_versions:
         if found["snapshots"]:
