@@ -114,7 +114,7 @@ def purge(
             say(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
         else:
             say(*_describe_consequences(where, found, old_versions=old_versions), err=True)
-            say(*_left_elsewhere(where, found, is_private=is_inside), err=True)
+            say(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
@@ -264,7 +264,7 @@ def _describe_consequences(where: ServerPath, found: JsonResponse, *, old_versio
     yield Text(_COPIES_REMAIN_NOTICE)
 
 
-def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
+def _describe_remaining_copies(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
     """Describe what remains on the nodes under other paths."""
     if is_private:
         yield Text(_PRIVATE_COPIES_NOTICE)
