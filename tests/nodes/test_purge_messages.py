@@ -77,14 +77,14 @@ def test_a_purge_of_old_versions_is_incomplete_while_a_conflict_holds_one(run, c
 
 def test_a_purge_is_incomplete_if_the_file_is_back_meanwhile(run, client, top, monkeypatch):
     client.put(f"{top}/notes", b"hunter2")
-    await_nodes = purge.await_nodes
+    await_nodes = purge.wait_for_purge
 
     def after_an_upload(*arguments):
         client.put(f"{top}/notes", b"hunter2")
         return await_nodes(*arguments)
 
     with monkeypatch.context() as patch:
-        patch.setattr(purge, "await_nodes", after_an_upload)
+        patch.setattr(purge, "wait_for_purge", after_an_upload)
         said = run("purge", f"{top}/notes", "--yes", code=Exit.PROBLEMS).stdout
     assert b"gone from all" not in said + run("purge", "--status", f"{top}/notes").stdout
     assert b"gone from all nodes" in run(*recommended(said, "purge"), "--yes").stdout

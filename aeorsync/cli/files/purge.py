@@ -129,7 +129,7 @@ def purge(
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
 
         run_with_client(where.node, lambda client: whole_folders.put_marker(client, where.path))
-    state = await_nodes(where.node, str(done["id"]))
+    state = wait_for_purge(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
     entries = 0 if old_versions or is_root else state["entries"]
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
@@ -288,7 +288,7 @@ def _format_first_names(names: Sequence[str]) -> str:
     return join_printable(names[:_MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def await_nodes(node: TargetNode, name: str) -> JsonResponse:
+def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
     """Wait for the reachable nodes to finish, and return the progress of all nodes."""
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):

@@ -202,7 +202,7 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
 def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Iterator[str]:
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     if purges:
-        purge.await_nodes(where.node, str(purges[-1]["id"]))
+        purge.wait_for_purge(where.node, str(purges[-1]["id"]))
     states = send_request(where.node, "GET", purge.PURGES_ROUTE)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
     if pending := dict.fromkeys(purge.why_pending(node) for node in nodes if not node["done"]):
