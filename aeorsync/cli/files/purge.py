@@ -297,7 +297,7 @@ def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
             busy = [one for one in _unfinished_nodes(state) if one["is_linked"]]
             if not busy:
                 break
-            shown.update(why_pending(busy[0]))
+            shown.update(describe_pending_node(busy[0]))
     return _fetch_purge_status(node, name)
 
 
@@ -310,7 +310,7 @@ def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 
-def why_pending(one: JsonResponse) -> str:
+def describe_pending_node(one: JsonResponse) -> str:
     """Return why a node has not removed everything yet."""
     name = printable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
@@ -375,7 +375,7 @@ def _draw_all(reply: JsonResponse) -> Iterable[Text]:
 
 def _format_pending_nodes(one: JsonResponse) -> list[Text]:
     """Return the lines about the nodes that have not done a purge yet."""
-    left = (why_pending(node) for node in one["nodes"] if not node["done"])
+    left = (describe_pending_node(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _wrap_indented(words, "yellow")]
 
 

@@ -205,7 +205,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Itera
         purge.wait_for_purge(where.node, str(purges[-1]["id"]))
     states = send_request(where.node, "GET", purge.PURGES_ROUTE)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
-    if pending := dict.fromkeys(purge.why_pending(node) for node in nodes if not node["done"]):
+    if pending := dict.fromkeys(purge.describe_pending_node(node) for node in nodes if not node["done"]):
         yield from pending
         yield "then run the same command again: it encrypts files that only those nodes had"
     left = _preview(where, where.path)
