@@ -135,7 +135,7 @@ def purge(
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
     verb = "are" if old_versions else "is"
     print_response(
-        reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json
+        reply, lambda it: _render_purge_result(where, it, f"{what} {verb}"), as_json=caller.as_json
     )
     if not (caller.as_json or is_root):
         say(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
@@ -323,7 +323,7 @@ def describe_pending_node(one: JsonResponse) -> str:
     )
 
 
-def _draw_done(where: ServerPath, reply: JsonResponse, subject: str) -> Iterable[Text]:
+def _render_purge_result(where: ServerPath, reply: JsonResponse, subject: str) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
     waiting, conflicts = _format_pending_nodes(reply), reply.get("conflicts", ())
     if not (waiting or conflicts or reply["entries"]):
