@@ -157,7 +157,7 @@ def _show_status(path: str | None, caller: RequestOptions) -> None:
             for one in reply["items"]
             if one["path"] in own or _paths_overlap(one["path"], stored_path)
         ]
-    caller.show(reply, _draw_all)
+    caller.show(reply, _render_purge_list)
     if any(map(_unfinished_nodes, reply["items"])):
         raise CommandError("a purge is not complete", Exit.PROBLEMS, is_reported=True)
 
@@ -348,7 +348,7 @@ def _render_purge_result(where: ServerPath, reply: JsonResponse, subject: str) -
         yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 
-def _draw_all(reply: JsonResponse) -> Iterable[Text]:
+def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [

@@ -11,7 +11,7 @@ def test_the_status_fits_80_columns_however_many_nodes_are_not_done() -> None:
         {**node, "name": "attic", "is_linked": True, "left": "it waits for the deletions, " * 4},
     ]
     item = {"path": "/notes/private/passwords of 2026.txt", "purged_at": 1, "entries": 12}
-    lines = [str(line) for line in purge._draw_all({"items": [{**item, "nodes": nodes}]})]
+    lines = [str(line) for line in purge._render_purge_list({"items": [{**item, "nodes": nodes}]})]
     assert max(map(len, lines)) <= 80
     assert lines[1].endswith("/notes/private/passwords of 2026.txt")
     assert "office is offline and will purge when it reconnects" in lines[3]
