@@ -42,7 +42,7 @@ from aeorsync.runtime import bridge
 __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
-_PRIVATE: Final = "it is a private folder on the server; upload to it with a separate put"
+_REMOTE_PRIVATE_REASON: Final = "it is a private folder on the server; upload to it with a separate put"
 _UNSHOWN: Final = "it is or was a private folder on the server; upload to it with a separate put"
 _PRIVATE_HERE: Final = "it is private here, so it was not uploaded unencrypted"
 _FEW: Final = 50
@@ -109,7 +109,7 @@ class _Uploader:
             is_into = to.is_folder or kind == "directory"
             target = _destination_path(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(target):
-                raise ConflictError(f"{target}: {_PRIVATE}")
+                raise ConflictError(f"{target}: {_REMOTE_PRIVATE_REASON}")
             await run_jobs(
                 [self._make_upload_job(client, sources[0], target)], self._report, raise_errors=True
             )
@@ -145,7 +145,7 @@ class _Uploader:
             elif not as_private(client) and await PrivateRootFinder(client).is_root(
                 _destination_path(path, source)
             ):
-                self._report.problems.append((_destination_path(path, source), _PRIVATE))
+                self._report.problems.append((_destination_path(path, source), _REMOTE_PRIVATE_REASON))
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
                 if not as_private(client) and target in await unshown_roots(client, path):
@@ -208,7 +208,7 @@ class _Uploader:
             paths = [absolute(one.path) for one in contents.uploads]
             found = [path for path in paths if await roots.is_marker(path)]
         for root in found:
-            contents.skip_path(contents.scope.relative(root) or "", _PRIVATE)
+            contents.skip_path(contents.scope.relative(root) or "", _REMOTE_PRIVATE_REASON)
         if has_folders:
             for root in await unshown_roots(client, absolute("")):
                 contents.skip_path(contents.scope.relative(root) or "", _UNSHOWN)
