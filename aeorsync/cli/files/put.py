@@ -43,7 +43,7 @@ __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
 _REMOTE_PRIVATE_REASON: Final = "it is a private folder on the server; upload to it with a separate put"
-_UNSHOWN: Final = "it is or was a private folder on the server; upload to it with a separate put"
+_HIDDEN_PRIVATE_REASON: Final = "it is or was a private folder on the server; upload to it with a separate put"
 _PRIVATE_HERE: Final = "it is private here, so it was not uploaded unencrypted"
 _FEW: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
@@ -149,7 +149,7 @@ class _Uploader:
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
                 if not as_private(client) and target in await unshown_roots(client, path):
-                    self._report.problems.append((target, _UNSHOWN))
+                    self._report.problems.append((target, _HIDDEN_PRIVATE_REASON))
                 else:
                     await self._upload_folder(client, source, target)
             else:
@@ -211,7 +211,7 @@ class _Uploader:
             contents.skip_path(contents.scope.relative(root) or "", _REMOTE_PRIVATE_REASON)
         if has_folders:
             for root in await unshown_roots(client, absolute("")):
-                contents.skip_path(contents.scope.relative(root) or "", _UNSHOWN)
+                contents.skip_path(contents.scope.relative(root) or "", _HIDDEN_PRIVATE_REASON)
 
     async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
