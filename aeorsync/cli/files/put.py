@@ -44,7 +44,7 @@ __all__ = ["WriteOptions", "put"]
 _STDIN: Final = Path("-")
 _REMOTE_PRIVATE_REASON: Final = "it is a private folder on the server; upload to it with a separate put"
 _HIDDEN_PRIVATE_REASON: Final = "it is or was a private folder on the server; upload to it with a separate put"
-_PRIVATE_HERE: Final = "it is private here, so it was not uploaded unencrypted"
+_LOCAL_PRIVATE_REASON: Final = "it is private here, so it was not uploaded unencrypted"
 _FEW: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TAG: Final = "0" * 8
@@ -136,7 +136,7 @@ class _Uploader:
         is_private = private_folder_test()
         for source in sources:
             if not as_private(client) and private_folder_of(source, is_private):
-                self._report.problems.append((_destination_path(path, source), _PRIVATE_HERE))
+                self._report.problems.append((_destination_path(path, source), _LOCAL_PRIVATE_REASON))
                 continue
             # A symlink that the user names is followed; symlinks in a folder are stored as such.
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
