@@ -45,7 +45,7 @@ _STDIN: Final = Path("-")
 _REMOTE_PRIVATE_REASON: Final = "it is a private folder on the server; upload to it with a separate put"
 _HIDDEN_PRIVATE_REASON: Final = "it is or was a private folder on the server; upload to it with a separate put"
 _LOCAL_PRIVATE_REASON: Final = "it is private here, so it was not uploaded unencrypted"
-_FEW: Final = 50
+_MAX_SINGLE_LOOKUPS: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TAG: Final = "0" * 8
 """Tag for temporary files in a source folder, where none are ever written."""
@@ -202,7 +202,7 @@ class _Uploader:
         """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = contents.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in contents.uploads)
-        if len(contents.uploads) > _FEW or has_folders:
+        if len(contents.uploads) > _MAX_SINGLE_LOOKUPS or has_folders:
             found = await find_roots_below(client, absolute(""))
         else:
             paths = [absolute(one.path) for one in contents.uploads]
@@ -215,7 +215,7 @@ class _Uploader:
 
     async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
-        if len(contents.uploads) > _FEW:
+        if len(contents.uploads) > _MAX_SINGLE_LOOKUPS:
             return await list_remote_folder(client, contents.scope)
         absolute = contents.scope.absolute
         return {upload.path for upload in contents.uploads if await client.exists(absolute(upload.path))}
