@@ -47,7 +47,7 @@ _HIDDEN_PRIVATE_REASON: Final = "it is or was a private folder on the server; up
 _LOCAL_PRIVATE_REASON: Final = "it is private here, so it was not uploaded unencrypted"
 _MAX_SINGLE_LOOKUPS: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
-_UNUSED_TAG: Final = "0" * 8
+_UNUSED_TEMP_FILE_TAG: Final = "0" * 8
 """Tag for temporary files in a source folder, where none are ever written."""
 
 
@@ -193,7 +193,7 @@ class _Uploader:
         elif contents.uploads:
             if self._options.base is not None:
                 contents.existing_paths = await self._find_existing_paths(client, contents)
-            async with open_root(contents.folder, _UNUSED_TAG, client) as root:
+            async with open_root(contents.folder, _UNUSED_TEMP_FILE_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)
         self._report.problems += contents.problems.items()
