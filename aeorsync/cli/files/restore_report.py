@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from aeorsync.cli.sync.restoring import LocalFolder
     from aeorsync.client.model import Restored
 
-_CHANGES: Final = {"older": "older", "back": "back", "gone": "deleted"}
+_CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
 _SHOWN: Final = 10
 NOT_KEPT: Final = "no version from then is kept, or no reachable node has its content"
@@ -112,14 +112,14 @@ def _disk_advice(folder: "LocalFolder") -> list[str]:
 
 def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[Text]:
     """Yield what a restore to a time would change."""
-    kinds = Counter(_CHANGES.get(one.change, one.change) for one in plan.changes)
+    kinds = Counter(_CHANGE_LABELS.get(one.change, one.change) for one in plan.changes)
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
     of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
     paths, at = count(plan.changed, "path"), format_moment(moment)
     yield Text(f"Restoring {name_of(where)} to {at} changes {paths}: {of}{sums}")
     rows = [
         (
-            _CHANGES.get(one.change, one.change),
+            _CHANGE_LABELS.get(one.change, one.change),
             "" if one.version is None else size(one.size),
             "" if one.written_at is None else format_moment(one.written_at),
             printable(one.path),
