@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
-_SHOWN: Final = 10
+_MAX_CHANGES_SHOWN: Final = 10
 NOT_KEPT: Final = "no version from then is kept, or no reachable node has its content"
 _ONLY_COPY: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
@@ -124,11 +124,11 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
             "" if one.written_at is None else format_moment(one.written_at),
             printable(one.path),
         )
-        for one in plan.changes[:_SHOWN]
+        for one in plan.changes[:_MAX_CHANGES_SHOWN]
     ]
     yield from aligned_lines(("WILL BE", "SIZE", "WRITTEN", "PATH"), rows)
-    if plan.changed > _SHOWN:
-        yield Text(f"... and {plan.changed - _SHOWN:,} more; --dry-run --json lists all", "dim")
+    if plan.changed > _MAX_CHANGES_SHOWN:
+        yield Text(f"... and {plan.changed - _MAX_CHANGES_SHOWN:,} more; --dry-run --json lists all", "dim")
     if not plan.content_checked:
         yield Text("The node is too old to check whether it still has their content.", "yellow")
 
