@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
 _MAX_CHANGES_SHOWN: Final = 10
-NOT_KEPT: Final = "no version from then is kept, or no reachable node has its content"
+NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
 _ONLY_COPY: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
     "If these are the good ones, copy them to a place outside the folder now.",

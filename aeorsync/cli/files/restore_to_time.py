@@ -14,7 +14,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
-    NOT_KEPT,
+    NO_VERSION_REASON,
     RestoreFailures,
     command_lines,
     name_of,
@@ -127,7 +127,7 @@ async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored
 
 
 def _collect_failures(plan: Restored) -> RestoreFailures:
-    reasons = dict.fromkeys(plan.unknown, NOT_KEPT) | dict.fromkeys(plan.blocked, _BLOCKED)
+    reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(plan.blocked, _BLOCKED)
     return RestoreFailures(reasons, private=plan.private)
 
 
@@ -157,7 +157,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
             unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.has(path):
             unrestorable[path] = "this folder does not delete local files"
-    failures.add_from_disk(folder, unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NOT_KEPT))
+    failures.add_from_disk(folder, unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NO_VERSION_REASON))
     listed = [changes[path] for path in sorted(changes, key=lambda path: path.split("/"))]
     return replace(plan, changed=len(listed), changes=listed), failures
 
