@@ -23,7 +23,7 @@ _CHANGE_LABELS: Final = {"older": "older", "back": "back", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
 _MAX_CHANGES_SHOWN: Final = 10
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
-_ONLY_COPY: Final = (
+_ONLY_COPY_ADVICE: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
     "If these are the good ones, copy them to a place outside the folder now.",
 )
@@ -59,7 +59,7 @@ class RestoreFailures:
     def add_from_disk(self, folder: "LocalFolder", different: Mapping[str, str]) -> None:
         """Add the paths at which the disk differs from the server."""
         if any(path in self.on_server and folder.has(path) for path in different):
-            self.advice += _ONLY_COPY
+            self.advice += _ONLY_COPY_ADVICE
         own = {path: reason for path, reason in different.items() if path not in self.on_server}
         self.on_disk |= {str(folder.on_disk(path)): reason for path, reason in own.items()}
         if own:
