@@ -27,7 +27,7 @@ _ONLY_COPY_ADVICE: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
     "If these are the good ones, copy them to a place outside the folder now.",
 )
-_UPLOAD_ONLY: Final = (
+_UPLOAD_ONLY_ADVICE: Final = (
     "This folder only uploads, so a restore does not change this disk.",
     "To replace the local files with the restored ones (newer extra files are kept):",
 )
@@ -106,7 +106,7 @@ def _disk_advice(folder: "LocalFolder") -> list[str]:
     options = folder.folder
     if options.direction.value == "push":
         command = shlex.join(["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"])
-        return [*_UPLOAD_ONLY, f"    {command}"]
+        return [*_UPLOAD_ONLY_ADVICE, f"    {command}"]
     return [*_REPLACE]
 
 
