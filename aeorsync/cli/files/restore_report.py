@@ -31,7 +31,7 @@ _UPLOAD_ONLY_ADVICE: Final = (
     "This folder only uploads, so a restore does not change this disk.",
     "To replace the local files with the restored ones (newer extra files are kept):",
 )
-_REPLACE: Final = (
+_REPLACE_ADVICE: Final = (
     "To get the server's state of such a path, move it out of the folder or",
     "delete it, then run this command again.",
 )
@@ -107,7 +107,7 @@ def _disk_advice(folder: "LocalFolder") -> list[str]:
     if options.direction.value == "push":
         command = shlex.join(["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"])
         return [*_UPLOAD_ONLY_ADVICE, f"    {command}"]
-    return [*_REPLACE]
+    return [*_REPLACE_ADVICE]
 
 
 def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[Text]:
