@@ -93,11 +93,11 @@ class RestoreFailures:
         """Raise `CommandError` if anything was not restored; it has been listed."""
         if self:
             paths = count(len(self.on_server) + len(self.on_disk) + len(self.private), "path")
-            text = f"the restore of {name_of(where)} is incomplete: {paths} not restored"
+            text = f"the restore of {display_path(where)} is incomplete: {paths} not restored"
             raise CommandError(text, is_reported=True)
 
 
-def name_of(where: ServerPath) -> str:
+def display_path(where: ServerPath) -> str:
     """Return a path as the user has named it: on this disk, or on the server."""
     return printable(where.path if where.local is None else os.fspath(where.local))
 
@@ -116,7 +116,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
     of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
     paths, at = count(plan.changed, "path"), format_moment(moment)
-    yield Text(f"Restoring {name_of(where)} to {at} changes {paths}: {of}{sums}")
+    yield Text(f"Restoring {display_path(where)} to {at} changes {paths}: {of}{sums}")
     rows = [
         (
             _CHANGE_LABELS.get(one.change, one.change),

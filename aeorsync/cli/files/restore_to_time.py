@@ -17,7 +17,7 @@ from aeorsync.cli.files.restore_report import (
     NO_VERSION_REASON,
     RestoreFailures,
     command_lines,
-    name_of,
+    display_path,
     preview_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
@@ -110,7 +110,7 @@ async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restor
     if plan.earliest is not None:
         command = path_command("restore", where, "--at", exact_time(plan.earliest))
         raise CommandError(
-            f"{name_of(where)} had no files on the server {format_moment(moment)}, so a restore"
+            f"{display_path(where)} had no files on the server {format_moment(moment)}, so a restore"
             " would delete everything. Nothing was changed. Its history begins"
             f" {format_moment(plan.earliest)}; to return to that time: {command}",
             Exit.NOT_FOUND,
@@ -168,7 +168,7 @@ def _preview_lines(
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
     elif not expected:
-        yield Text(f"{name_of(target.where)} is as it was {format_moment(moment)}")
+        yield Text(f"{display_path(target.where)} is as it was {format_moment(moment)}")
     if plan.changed and plan.unversioned:
         folders = join_printable(plan.unversioned)
         text = f"Old versions are not kept in {folders}: changes there are final."
@@ -189,14 +189,14 @@ def _confirm_restore(
     deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
     if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
         say(*_preview_lines(target, moment, plan, expected), err=True)
-        confirm(f"Restore {name_of(where)} to {format_moment(moment)}?", is_agreed=False)
+        confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", is_agreed=False)
 
 
 def _summary(
     target: RestoreTarget, moment: int, done: Restored, failures: RestoreFailures
 ) -> Text:
     where = target.where
-    name, at = name_of(where), format_moment(moment)
+    name, at = display_path(where), format_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"
     if target.folder is not None:
         changed += f" on the server, {target.local_change_count:,} on this disk"

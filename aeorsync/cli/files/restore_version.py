@@ -6,7 +6,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
+from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.checks import PrivateCheck
@@ -72,7 +72,7 @@ async def _require_source(
 
 
 def _summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
-    name = name_of(target.where)
+    name = display_path(target.where)
     if not (done.changed or target.local_change_count or failures):
         return Text(f"{name} is as it was already")
     state = "is not fully restored" if failures else "is back"

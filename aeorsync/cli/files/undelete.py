@@ -16,7 +16,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
-from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
+from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import aligned_lines, count, say, say_json
@@ -93,10 +93,10 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         return
     if deleted:
         rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]
-        say(Text(f"A restore of {name_of(where)} brings back {count(len(rows), 'path')}:"))
+        say(Text(f"A restore of {display_path(where)} brings back {count(len(rows), 'path')}:"))
         say(*aligned_lines(("DELETED", "PATH"), rows))
     else:
-        say(Text(f"A restore of {name_of(where)} brings back nothing on the server."))
+        say(Text(f"A restore of {display_path(where)} brings back nothing on the server."))
     if where.local is not None:
         say(Text("It also downloads files that are missing on this disk."))
 
@@ -212,7 +212,7 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
 
 
 def _summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
-    name = name_of(target.where)
+    name = display_path(target.where)
     changed = max(done.changed, target.local_change_count)
     if not changed:
         return []
