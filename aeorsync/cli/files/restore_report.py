@@ -133,6 +133,6 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
         yield Text("The node is too old to check whether it still has their content.", "yellow")
 
 
-def command_lines(purpose: str, *commands: str) -> list[Text]:
+def suggestion_lines(purpose: str, *commands: str) -> list[Text]:
     """Return the lines that recommend commands."""
     return [Text(f"  {purpose}:"), *(Text(f"    {command}", "cyan") for command in commands)]

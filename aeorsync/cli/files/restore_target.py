@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.restore_report import RestoreFailures, command_lines
+from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.suggested_commands import path_command
@@ -116,12 +116,12 @@ class RestoreTarget:
         """Yield how to restore the synced folders on this disk that the command has left out."""
         for inner in () if self.folder is None else self.folder.inner_folders():
             command = path_command("restore", replace(self.where, local=inner), *options)
-            yield from command_lines("a folder in it is synced separately; to restore it", command)
+            yield from suggestion_lines("a folder in it is synced separately; to restore it", command)
         if self.where.local is None and self._synced is not None:
             command = path_command(
                 "restore", replace(self.where, local=self._synced.path), *options
             )
-            yield from command_lines("only the server was restored; to restore this disk", command)
+            yield from suggestion_lines("only the server was restored; to restore this disk", command)
 
     def _count_local_changes(self, outcome: "Outcome") -> None:
         self.local_change_count += outcome.downloaded + outcome.deleted_local

@@ -16,7 +16,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
     NO_VERSION_REASON,
     RestoreFailures,
-    command_lines,
+    suggestion_lines,
     display_path,
     preview_lines,
 )
@@ -217,6 +217,6 @@ def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
     only = done.changes[0] if done.changed == len(done.changes) == 1 else None
     if only is not None and (only.path, only.change) == (where.path, "back"):
         # ``--at`` never deletes the one path that it is given.
-        return command_lines("to undo that", path_command("rm", where))
+        return suggestion_lines("to undo that", path_command("rm", where))
     command = path_command("restore", where, "--at", exact_time(done.before))
-    return command_lines("to undo that", command)
+    return suggestion_lines("to undo that", command)

@@ -6,7 +6,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, display_path
+from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.checks import PrivateCheck
@@ -85,11 +85,11 @@ def _summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -
 def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
     if done.kept:
         commands = (path_command("restore", where, "--version", one.version) for one in done.kept)
-        return command_lines("the replaced version is kept; to restore it", *commands)
+        return suggestion_lines("the replaced version is kept; to restore it", *commands)
     if done.auto_snapshot is not None:
         source = "--snapshot", done.auto_snapshot
     elif done.before is not None:
         source = "--at", exact_time(done.before)
     else:
         return []
-    return command_lines("to undo that", path_command("restore", where, *source))
+    return suggestion_lines("to undo that", path_command("restore", where, *source))

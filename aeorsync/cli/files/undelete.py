@@ -16,7 +16,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
-from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, display_path
+from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import aligned_lines, count, say, say_json
@@ -201,9 +201,9 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     fact = Text(f"Deleted in it {format_moment(first)}: {count(len(deleted), 'path')}")
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", exact_time(first - 1))
-        return [fact, *command_lines("to return to just before that", command)]
+        return [fact, *suggestion_lines("to return to just before that", command)]
     commands = (path_command("restore", _descendant_server_path(where, path)) for path in paths)
-    return [fact, *command_lines("to restore that", *commands)]
+    return [fact, *suggestion_lines("to restore that", *commands)]
 
 
 def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
