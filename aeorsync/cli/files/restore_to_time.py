@@ -35,7 +35,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
-_STILL_DIFFERENT: Final = "it was changed again during the restore, or another file is in its way"
+_STILL_DIFFERENT_REASON: Final = "it was changed again during the restore, or another file is in its way"
 _BLOCKED: Final = "a directory is in its place, and has entries that cannot be deleted"
 _NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
 
@@ -70,7 +70,7 @@ def restore_to_time(
         failures = _collect_failures(after)
         undo = _undo_lines(where, done)
         target.apply(failures, undo)
-    failures.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
+    failures.on_server |= {one.path: _STILL_DIFFERENT_REASON for one in after.changes}
     if as_json:
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         say_json({**to_json(done), **fields, **failures.as_json()})
