@@ -36,7 +36,7 @@ from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = "it was changed again during the restore, or another file is in its way"
-_BLOCKED: Final = "a directory is in its place, and has entries that cannot be deleted"
+_BLOCKED_REASON: Final = "a directory is in its place, and has entries that cannot be deleted"
 _NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
 
 
@@ -127,7 +127,7 @@ async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored
 
 
 def _collect_failures(plan: Restored) -> RestoreFailures:
-    reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(plan.blocked, _BLOCKED)
+    reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(plan.blocked, _BLOCKED_REASON)
     return RestoreFailures(reasons, private=plan.private)
 
 
