@@ -37,7 +37,7 @@ from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = "it was changed again during the restore, or another file is in its way"
 _BLOCKED_REASON: Final = "a directory is in its place, and has entries that cannot be deleted"
-_NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
+_NO_VERSIONS_REASON: Final = "it was changed here, and the server would not keep that change as a version"
 
 
 def restore_to_time(
@@ -139,7 +139,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         return plan, failures
     options, changes = folder.folder, {one.path: one for one in plan.changes}
     local_changes: dict[str, str] = {}
-    unrestorable = dict.fromkeys(target.local_changes_in(plan.unversioned), _NO_VERSIONS)
+    unrestorable = dict.fromkeys(target.local_changes_in(plan.unversioned), _NO_VERSIONS_REASON)
     for path in target.before.planned.keys() - unrestorable.keys():
         local_changes[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
