@@ -80,7 +80,7 @@ def restore_to_time(
     failures.raise_if_any(where)
 
 
-async def _differences(client: BaseClient, path: str, moment: int) -> Restored:
+async def _fetch_differences(client: BaseClient, path: str, moment: int) -> Restored:
     """Return everything that a restore would change or leave, from all pages."""
     first = page = await client.restore(path, at=moment, dry_run=True, limit=MAX_RESTORE_PAGE)
     changes, unknown, blocked = [*page.changes], [*page.unknown], [*page.blocked]
@@ -102,7 +102,7 @@ async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restor
         CommandError: It is a folder that had no files yet.
     """
     path = where.path
-    plan = await _differences(client, path, moment)
+    plan = await _fetch_differences(client, path, moment)
     if {*(one.path for one in plan.changes), *plan.unknown} <= {path} and path != "/":
         is_same = not plan.changes and not plan.unknown
         if not (is_same and (await client.stat(path)).is_folder):
@@ -120,10 +120,10 @@ async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restor
 
 async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored, Restored]:
     """Restore on the server; return its reply, and what differs from that time afterwards."""
-    plan = await _differences(client, path, moment)
+    plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
         return plan, plan
-    return await client.restore(path, at=moment), await _differences(client, path, moment)
+    return await client.restore(path, at=moment), await _fetch_differences(client, path, moment)
 
 
 def _collect_failures(plan: Restored) -> RestoreFailures:

@@ -17,7 +17,7 @@ async def test_a_preview_has_the_paths_of_all_pages() -> None:
     first = Restored(changed=1, unknown=["/docs/a"], next="/docs/a")
     second = Restored(changed=1, changes=[MomentChange(path="/docs/b", change="gone")])
     client = Mock(restore=AsyncMock(side_effect=[first, second]))
-    plan = await restore_to_time._differences(client, "/docs", 1)
+    plan = await restore_to_time._fetch_differences(client, "/docs", 1)
     assert (plan.unknown, plan.changes, plan.next) == (first.unknown, second.changes, None)
 
 
