@@ -48,7 +48,7 @@ def restore_to_time(
     is_directory = where.local is not None and where.local.is_dir()
     named = dataclasses.replace(where, local=None) if is_directory else where
     on_server = run_on_paths(
-        [named], lambda client: _preview(client, where, moment), PrivateCheck.MARKER
+        [named], lambda client: _preview_on_server(client, where, moment), PrivateCheck.MARKER
     )
     target = RestoreTarget(where)
     plan, expected = _with_local_changes(on_server, target)
@@ -94,7 +94,7 @@ async def _fetch_differences(client: BaseClient, path: str, moment: int) -> Rest
     return replace(first, changes=changes, unknown=unknown, blocked=blocked, next=None)
 
 
-async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restored:
+async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int) -> Restored:
     """Return what would change on the server.
 
     Raises:
