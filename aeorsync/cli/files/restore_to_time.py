@@ -65,7 +65,7 @@ def restore_to_time(
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
             done, after = run_on_paths(
-                [where], lambda client: _restore(client, where.path, moment), PrivateCheck.MARKER
+                [where], lambda client: _restore_on_server(client, where.path, moment), PrivateCheck.MARKER
             )
         failures = _collect_failures(after)
         undo = _undo_lines(where, done)
@@ -118,7 +118,7 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
     return plan
 
 
-async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored, Restored]:
+async def _restore_on_server(client: BaseClient, path: str, moment: int) -> tuple[Restored, Restored]:
     """Restore on the server; return its reply, and what differs from that time afterwards."""
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
