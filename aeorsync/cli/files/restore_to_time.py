@@ -75,7 +75,7 @@ def restore_to_time(
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         say_json({**to_json(done), **fields, **failures.as_json()})
     else:
-        say(_summary(target, moment, done, failures), *failures.lines(), *undo)
+        say(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
         say(*target.skipped_folder_hints("--at", exact_time(moment)))
     failures.raise_if_any(where)
 
@@ -192,7 +192,7 @@ def _confirm_restore(
         confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", is_agreed=False)
 
 
-def _summary(
+def _format_summary(
     target: RestoreTarget, moment: int, done: Restored, failures: RestoreFailures
 ) -> Text:
     where = target.where
