@@ -36,7 +36,7 @@ def restore_version(
     if target.folder is not None:  # a mistyped name must not upload anything
         run_on_paths(
             [where],
-            lambda client: _require_source(client, where.path, snapshot, version),
+            lambda client: _require_version_exists(client, where.path, snapshot, version),
             PrivateCheck.MARKER,
         )
     with target.locked():
@@ -58,7 +58,7 @@ def restore_version(
     failures.raise_if_any(where)
 
 
-async def _require_source(
+async def _require_version_exists(
     client: BaseClient, path: str, snapshot: str | None, version: str | None
 ) -> None:
     """Raise `NotFoundError` if the path is not in the snapshot, or never had the version."""
