@@ -52,7 +52,7 @@ def restore_version(
         local_fields = {"changed_here": target.local_change_count}
         say_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
-        say(_summary(target, done, failures), *failures.lines(), *undo)
+        say(_format_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
         say(*target.skipped_folder_hints(*source))
     failures.raise_if_any(where)
@@ -71,7 +71,7 @@ async def _require_version_exists(
             raise
 
 
-def _summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
+def _format_summary(target: RestoreTarget, done: Restored, failures: RestoreFailures) -> Text:
     name = display_path(target.where)
     if not (done.changed or target.local_change_count or failures):
         return Text(f"{name} is as it was already")
