@@ -83,7 +83,7 @@ def search(
         return
     for match in found.items:
         say(*_format_match(match))
-    _say_limits(found)
+    _warn_if_incomplete(found)
 
 
 def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
@@ -109,7 +109,7 @@ def _highlight_snippet(snippet: "Snippet") -> Text:
     return shown.append(printable(snippet.text[at:]), "dim")
 
 
-def _say_limits(found: "Found") -> None:
+def _warn_if_incomplete(found: "Found") -> None:
     """Report on standard error why the results may be incomplete."""
     if not found.items:
         say(Text("nothing was found", "dim"), err=True)
