@@ -12,7 +12,7 @@ from aeorsync.folder.model.local import Fingerprint, join
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Plan, Upload
 
-_THERE = "it exists on the server; it was left alone"
+_EXISTS_REASON = "it exists on the server; it was left alone"
 _PRIVATE = "it is a private folder here, so it was skipped; upload it separately"
 
 
@@ -53,7 +53,7 @@ class SourceFolder:
             if upload.path not in self.existing_paths:
                 plan.uploads.append(upload)
             elif upload.fingerprint.kind is not Kind.DIRECTORY:
-                self._record_problem(upload.path, _THERE)
+                self._record_problem(upload.path, _EXISTS_REASON)
         return plan
 
     def _scan(self) -> Iterator[Upload]:
