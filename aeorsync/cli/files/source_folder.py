@@ -13,7 +13,7 @@ from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Plan, Upload
 
 _EXISTS_REASON = "it exists on the server; it was left alone"
-_PRIVATE = "it is a private folder here, so it was skipped; upload it separately"
+_PRIVATE_REASON = "it is a private folder here, so it was skipped; upload it separately"
 
 
 class SourceFolder:
@@ -91,7 +91,7 @@ class SourceFolder:
             return
         is_named = self._only_names is not None and "/" not in path
         if fingerprint.kind is Kind.DIRECTORY and not is_named and self._is_private(local_path):
-            self._record_problem(path, _PRIVATE)
+            self._record_problem(path, _PRIVATE_REASON)
             return
         yield self._make_upload(path, fingerprint, target)
         if fingerprint.kind is Kind.DIRECTORY:
