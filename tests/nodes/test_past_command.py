@@ -118,7 +118,7 @@ def test_concurrent_writes_are_excluded_from_a_point_in_time_download(
         return real(*given)
 
     monkeypatch.setattr(get, step, after_writes)
-    monkeypatch.setattr(target_folder, "LARGE", 1)
+    monkeypatch.setattr(target_folder, "MAX_BATCHED_FILE_BYTES", 1)
     run("get", folder, "--at", moment, "-o", "then")
     assert {one.name: one.read_bytes() for one in Path("then").iterdir()} == {"a": b"then"}
 

@@ -39,7 +39,7 @@ from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.limits import MIB
 
-LARGE: Final = 8 * MIB
+MAX_BATCHED_FILE_BYTES: Final = 8 * MIB
 """Files larger than this are downloaded separately."""
 
 
@@ -107,7 +107,7 @@ class TargetFolder:
                 if download is None:
                     continue
                 # Without its version, neither its chunks nor its mode are known yet.
-                if remote.kind == Kind.FILE and (remote.size > LARGE or not remote.version):
+                if remote.kind == Kind.FILE and (remote.size > MAX_BATCHED_FILE_BYTES or not remote.version):
                     self.separate_downloads[path] = remote.size
                 else:
                     plan.downloads.append(download)

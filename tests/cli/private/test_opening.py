@@ -36,7 +36,7 @@ def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wir
     fill(here / "from", 4_500_000)  # more than is read at once
     text, copy = f"{root}/SECRET dir/SECRET.txt", f"{root}/SECRET copy"
     run("put", "from", root)
-    with patch.object(target_folder, "LARGE", 1):  # each is read by its version
+    with patch.object(target_folder, "MAX_BATCHED_FILE_BYTES", 1):  # each is read by its version
         run("get", root, "-o", "back", "--at", "0s")
     assert look(here / "back").tree == look(here / "from").tree
     run("snapshots", "create", "monday")
