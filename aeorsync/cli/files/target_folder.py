@@ -123,7 +123,7 @@ class TargetFolder:
         if seen is None:
             return Download(path, remote, None, None)
         fingerprint = Fingerprint.from_stat(seen)
-        if fingerprint is not None and _is_same(parents.open_parent(path), name, fingerprint, remote):
+        if fingerprint is not None and _matches_remote(parents.open_parent(path), name, fingerprint, remote):
             self._report.skipped += fingerprint.kind is not Kind.DIRECTORY
             return None
         obstacle = self._reason_not_to_replace(fingerprint, remote)
@@ -199,7 +199,7 @@ def _ancestor_folder_states(paths: Iterable[str]) -> dict[str, RemoteState]:
     return found
 
 
-def _is_same(folder: Directory, name: str, fingerprint: Fingerprint, remote: RemoteState) -> bool:
+def _matches_remote(folder: Directory, name: str, fingerprint: Fingerprint, remote: RemoteState) -> bool:
     """Whether the local entry equals that of the server."""
     if fingerprint.kind != remote.kind:
         return False
