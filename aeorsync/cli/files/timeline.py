@@ -16,7 +16,7 @@ from aeorsync.runtime.redact import printable
 if TYPE_CHECKING:
     from aeorsync.wire.timeline import Timeline, TimelineEntry
 
-_DAMAGE: Final = {
+_DAMAGE_DESCRIPTIONS: Final = {
     "overwritten": "many files were overwritten",
     "backdated": "many files were replaced by older ones",
     "renamed": "many files were rewritten or given another extension",
@@ -47,7 +47,7 @@ def timeline_lines(
         yield start + first
         yield from (Text(" " * start.cell_len) + line for line in others)
         if entry.damage is not None:
-            reason = _DAMAGE.get(entry.damage, printable(entry.damage))
+            reason = _DAMAGE_DESCRIPTIONS.get(entry.damage, printable(entry.damage))
             yield Text(f"{_INDENT}Possible damage: {reason}.", "bold red")
             yield Text(f"{_INDENT}To return to just before it, undoing all later changes too:")
         if entry.restore_at is not None and (all_commands or entry.damage is not None):
