@@ -68,7 +68,7 @@ def timeline_lines(
 def _format_authors(entry: "TimelineEntry") -> str:
     names = [author_name(one.username, one.label, one.key_id) for one in entry.authors]
     others = f" +{len(names) - 1}" if len(names) > 1 else ""
-    return _shortened(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
+    return _shorten_middle(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
 
 
 def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) -> list[Text]:
@@ -100,11 +100,11 @@ def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) ->
             lines.append(Text())
             start = "("
             available = width - len(start + end)
-        lines[-1].append(start + _shortened(name, available) + end, "dim")
+        lines[-1].append(start + _shorten_middle(name, available) + end, "dim")
     return lines
 
 
-def _shortened(name: str, width: int) -> str:
+def _shorten_middle(name: str, width: int) -> str:
     """Return a name that fits into so many columns; of a longer one, the middle is left out."""
     if cell_len(name) <= width:
         return name
