@@ -35,7 +35,7 @@ from aeorsync.runtime.redact import printable
 Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 MAX_CONCURRENT: Final = 8
-_SHOWN: Final = 20
+_MAX_PROBLEMS_SHOWN: Final = 20
 _RESUME_HINT: Final = "completed files are kept; run the same command to resume"
 
 
@@ -87,7 +87,7 @@ class TransferReport:
         for note in self.notes:
             say(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
-            for path, reason in self.problems[:_SHOWN]:
+            for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
                 say(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
             text = f"{count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
