@@ -189,9 +189,9 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, raise_errors:
                 await free.acquire()
                 group.create_task(run_job(path, job))
     except BaseExceptionGroup as group:
-        raise _first(group) from group
+        raise _first_leaf_error(group) from group
 
 
-def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def _first_leaf_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     error = group.exceptions[0]
-    return _first(error) if isinstance(error, BaseExceptionGroup) else error
+    return _first_leaf_error(error) if isinstance(error, BaseExceptionGroup) else error
