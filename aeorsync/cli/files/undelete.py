@@ -37,7 +37,7 @@ _HINT_PAUSE_MS: Final = 5_000
 """Replaces `MAX_GAP_MS` for a recommended command, which may undo everything that came later."""
 _MAX_COMMANDS: Final = 5
 _NO_CONTENT_REASON: Final = "no reachable node has the content"
-_TAKEN: Final = "something newer is in its place"
+_PATH_TAKEN_REASON: Final = "something newer is in its place"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     with target.locked():
         found = _on_server(where)
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
-        reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(done.taken, _TAKEN)
+        reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(done.taken, _PATH_TAKEN_REASON)
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
