@@ -41,7 +41,7 @@ _PATH_TAKEN_REASON: Final = "something newer is in its place"
 
 
 @dataclass(frozen=True, slots=True)
-class _NotDeleted:
+class _PathStillExists:
     """The path exists on the server.
 
     Attributes:
@@ -62,7 +62,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
-    if isinstance(found, _NotDeleted) and not (target.local_change_count or failures):
+    if isinstance(found, _PathStillExists) and not (target.local_change_count or failures):
         reason = found.error.told or found.error.message
         if hint:
             say(*hint, err=True)
@@ -134,13 +134,13 @@ async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
     return sorted(found, key=lambda one: -one.deleted_at)
 
 
-def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
-    async def try_undelete(client: BaseClient) -> Undeleted | _NotDeleted:
+def _on_server(where: ServerPath) -> Undeleted | _PathStillExists:
+    async def try_undelete(client: BaseClient) -> Undeleted | _PathStillExists:
         try:
             whole = await whole_folders.undelete(client, where.path)
             return whole or await client.undelete(where.path, recursive=True)
         except ConflictError as error:
-            return _NotDeleted(error)
+            return _PathStillExists(error)
 
     found = run_on_paths([replace(where, is_folder=False)], try_undelete, PrivateCheck.WRITE)
     if isinstance(found, Undeleted):
@@ -153,16 +153,16 @@ def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
 
 async def _in_directory(
     client: BaseClient, path: str, error: ConflictError
-) -> Undeleted | _NotDeleted:
+) -> Undeleted | _PathStillExists:
     """Restore the most recent deletions in a directory, if they left it empty."""
     if not await is_folder(client, path):
-        return _NotDeleted(error)
+        return _PathStillExists(error)
     trash = await client.trash(path, None)
     async for _ in client.list(path):
-        return _NotDeleted(error, _deleted_last(trash, _HINT_PAUSE_MS))
+        return _PathStillExists(error, _deleted_last(trash, _HINT_PAUSE_MS))
     deleted = _deleted_last(trash, MAX_GAP_MS)
     if not deleted:
-        return _NotDeleted(error)
+        return _PathStillExists(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
     for one in _outermost(deleted):
         try:
