@@ -85,7 +85,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     path = where.path
     deleted = run_on_paths(
         [replace(where, is_folder=False)],
-        lambda client: _deleted_at(client, path),
+        lambda client: _find_deleted_with_path(client, path),
         PrivateCheck.WRITE,
     ) or run_on_paths([where], lambda client: _emptied(client, path), PrivateCheck.MARKER)
     if as_json:
@@ -101,7 +101,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         say(Text("It also downloads files that are missing on this disk."))
 
 
-async def _deleted_at(client: BaseClient, path: str) -> list[Trashed]:
+async def _find_deleted_with_path(client: BaseClient, path: str) -> list[Trashed]:
     """Return what was deleted last at a path, and with it."""
     trash = await client.trash(path, None)
     try:
