@@ -87,7 +87,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         [replace(where, is_folder=False)],
         lambda client: _find_deleted_with_path(client, path),
         PrivateCheck.WRITE,
-    ) or run_on_paths([where], lambda client: _emptied(client, path), PrivateCheck.MARKER)
+    ) or run_on_paths([where], lambda client: _find_emptying_deletions(client, path), PrivateCheck.MARKER)
     if as_json:
         say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
@@ -115,7 +115,7 @@ async def _find_deleted_with_path(client: BaseClient, path: str) -> list[Trashed
     return deleted_together(path, trash, None if is_implied else current, recursive=True)
 
 
-async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
+async def _find_emptying_deletions(client: BaseClient, path: str) -> list[Trashed]:
     """Return the entries that `_undelete_emptied_directory` would restore."""
     if not await is_folder(client, path):
         return []
