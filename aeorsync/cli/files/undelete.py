@@ -56,7 +56,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     """Restore what was deleted at a path; a folder is restored with its contents."""
     target = RestoreTarget(where)
     with target.locked():
-        found = _on_server(where)
+        found = _undelete_on_server(where)
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
         reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(done.taken, _PATH_TAKEN_REASON)
         failures = RestoreFailures(reasons, private=done.private)
@@ -134,7 +134,7 @@ async def _find_emptying_deletions(client: BaseClient, path: str) -> list[Trashe
     return sorted(found, key=lambda one: -one.deleted_at)
 
 
-def _on_server(where: ServerPath) -> Undeleted | _PathStillExists:
+def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
     async def try_undelete(client: BaseClient) -> Undeleted | _PathStillExists:
         try:
             whole = await whole_folders.undelete(client, where.path)
