@@ -147,11 +147,11 @@ def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
         return found
     error = found.error
     return run_on_paths(
-        [where], lambda client: _in_directory(client, where.path, error), PrivateCheck.MARKER
+        [where], lambda client: _undelete_emptied_directory(client, where.path, error), PrivateCheck.MARKER
     )
 
 
-async def _in_directory(
+async def _undelete_emptied_directory(
     client: BaseClient, path: str, error: ConflictError
 ) -> Undeleted | _PathStillExists:
     """Restore the most recent deletions in a directory, if they left it empty."""
