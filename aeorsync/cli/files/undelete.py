@@ -123,7 +123,7 @@ async def _find_emptying_deletions(client: BaseClient, path: str) -> list[Trashe
         return []
     trash = await client.trash(path, None)
     below: dict[str, list[Trashed]] = {
-        top: [] for top in _outermost(_deleted_last(trash, MAX_GAP_MS))
+        top: [] for top in _outermost(_latest_deletions(trash, MAX_GAP_MS))
     }
     for one in trash:
         for top in below.keys() & {one.path, *ancestors(TreePath(one.path))}:
@@ -159,8 +159,8 @@ async def _undelete_emptied_directory(
         return _PathStillExists(error)
     trash = await client.trash(path, None)
     async for _ in client.list(path):
-        return _PathStillExists(error, _deleted_last(trash, _HINT_PAUSE_MS))
-    deleted = _deleted_last(trash, MAX_GAP_MS)
+        return _PathStillExists(error, _latest_deletions(trash, _HINT_PAUSE_MS))
+    deleted = _latest_deletions(trash, MAX_GAP_MS)
     if not deleted:
         return _PathStillExists(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
@@ -177,7 +177,7 @@ async def _undelete_emptied_directory(
     return Undeleted(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
 
 
-def _deleted_last(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
+def _latest_deletions(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
     """Return the paths that were deleted together last, the latest first; moves do not count."""
     last: list[Trashed] = []
     for one in sorted(trash, key=lambda one: -one.deleted_at):
