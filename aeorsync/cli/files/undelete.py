@@ -123,7 +123,7 @@ async def _find_emptying_deletions(client: BaseClient, path: str) -> list[Trashe
         return []
     trash = await client.trash(path, None)
     below: dict[str, list[Trashed]] = {
-        top: [] for top in _outermost(_latest_deletions(trash, MAX_GAP_MS))
+        top: [] for top in _outermost_paths(_latest_deletions(trash, MAX_GAP_MS))
     }
     for one in trash:
         for top in below.keys() & {one.path, *ancestors(TreePath(one.path))}:
@@ -164,7 +164,7 @@ async def _undelete_emptied_directory(
     if not deleted:
         return _PathStillExists(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
-    for one in _outermost(deleted):
+    for one in _outermost_paths(deleted):
         try:
             result = await client.undelete(one, recursive=True)
         except NotFoundError:
@@ -188,7 +188,7 @@ def _latest_deletions(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
     return last
 
 
-def _outermost(deleted: Sequence[Trashed]) -> list[str]:
+def _outermost_paths(deleted: Sequence[Trashed]) -> list[str]:
     paths = {one.path for one in deleted}
     return sorted(path for path in paths if paths.isdisjoint(ancestors(TreePath(path))))
 
@@ -197,7 +197,7 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     """Return the commands that bring back what was deleted last in a directory."""
     if not deleted:
         return []
-    first, paths = deleted[-1].deleted_at, _outermost(deleted)
+    first, paths = deleted[-1].deleted_at, _outermost_paths(deleted)
     fact = Text(f"Deleted in it {format_moment(first)}: {count(len(deleted), 'path')}")
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", exact_time(first - 1))
