@@ -76,7 +76,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         here = {"changed_here": target.local_change_count}
         say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
-        say(*_summary(target, done, failures), *failures.lines(), *hint)
+        say(*_format_summary(target, done, failures), *failures.lines(), *hint)
     failures.raise_if_any(where)
 
 
@@ -211,7 +211,7 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
     return replace(where, path=TreePath(path), local=local)
 
 
-def _summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
+def _format_summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
     name = display_path(target.where)
     changed = max(done.changed, target.local_change_count)
     if not changed:
