@@ -120,7 +120,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
         log.get_logger(__name__).warning(text)
     as_json = settings.log_format == "json"
     reread = partial(load, flags)
-    show = partial(banner.show, as_json=as_json)
+    show = partial(banner.print_banner, as_json=as_json)
     while True:
         try:
             code = run(settings, show, reread)

@@ -39,7 +39,7 @@ from aeorsync.storage.data_folder import DataFolder
 log = get_logger(__name__)
 
 
-def show(ready: ReadyInfo, *, as_json: bool) -> None:
+def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     key_file = None

@@ -17,7 +17,7 @@ KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any) -> str:
     usual = {"version": "1", "data": Path("/data"), "node_id": 1, "root_key": KEY, "joined": None}
     usual |= {"shares_keys": True, "is_open": False}
-    banner.show(ReadyInfo(url=url, host=host, **usual | facts), as_json=False)
+    banner.print_banner(ReadyInfo(url=url, host=host, **usual | facts), as_json=False)
     return capsys.readouterr().out
 
 
@@ -72,7 +72,7 @@ def test_output_to_a_file_in_a_synced_folder_has_only_the_path_of_the_root_key(
     try:
         with (tmp_path / "docs/sub/nohup.out").open("w") as output:
             os.dup2(output.fileno(), 1)
-        banner.show(ready, as_json=as_json)
+        banner.print_banner(ready, as_json=as_json)
     finally:
         os.dup2(before, 1)
         os.close(before)
