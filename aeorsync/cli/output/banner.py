@@ -43,7 +43,7 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     key_file = None
-    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_discarded() or _is_synced())
+    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_stdout_discarded() or _is_synced())
     if is_hidden or (ready.root_key and at_terminal and ready.console):
         key_file = _keep_key(ready)
         ready = replace(ready, root_key=None)
@@ -78,7 +78,7 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
         )
 
 
-def _is_discarded() -> bool:
+def _is_stdout_discarded() -> bool:
     """Whether standard output is discarded, as with ``nohup aeorsync start > /dev/null``."""
     return os.path.samestat(os.fstat(1), os.stat(os.devnull))  # noqa: PTH116
 
