@@ -43,7 +43,7 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     key_file = None
-    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_stdout_discarded() or _is_synced())
+    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_stdout_discarded() or _is_stdout_synced_file())
     if is_hidden or (ready.root_key and at_terminal and ready.console):
         key_file = _keep_key(ready)
         ready = replace(ready, root_key=None)
@@ -83,7 +83,7 @@ def _is_stdout_discarded() -> bool:
     return os.path.samestat(os.fstat(1), os.stat(os.devnull))  # noqa: PTH116
 
 
-def _is_synced() -> bool:
+def _is_stdout_synced_file() -> bool:
     """Whether the output goes to a file in a folder that any user of this machine syncs."""
     if not stat.S_ISREG(os.fstat(1).st_mode):
         return False
