@@ -45,7 +45,7 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     key_file = None
     is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_stdout_discarded() or _is_stdout_synced_file())
     if is_hidden or (ready.root_key and at_terminal and ready.console):
-        key_file = _keep_key(ready)
+        key_file = _save_root_key(ready)
         ready = replace(ready, root_key=None)
     if ready.console and not at_terminal:
         ready = replace(ready, console=ready.console.partition("#")[0])
@@ -70,7 +70,7 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     except OSError as error:  # the terminal was closed, or the reader ended
         discard_stdout()
         if ready.root_key:
-            key_file = _keep_key(ready)
+            key_file = _save_root_key(ready)
         log.warning(
             "standard output is closed; the node keeps running",
             reason=error.strerror,
@@ -100,7 +100,7 @@ def _is_stdout_synced_file() -> bool:
     return False
 
 
-def _keep_key(ready: ReadyInfo) -> Path:
+def _save_root_key(ready: ReadyInfo) -> Path:
     """Write a new root key into the data folder, where only its owner can read it."""
     path = DataFolder(ready.data).root_key
     try:
