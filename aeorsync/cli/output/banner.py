@@ -136,17 +136,17 @@ def _banner_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
         are = "are valid here too" if ready.shares_keys else "are not valid here, nor ours there"
         yield Text(f"  joined {ready.joined}; its keys {are}")
     yield from _sign_in_lines(ready, key_file)
-    if ready.root_key or ready.is_open or _has_link(ready):
+    if ready.root_key or ready.is_open or _has_sign_in_link(ready):
         yield from _first_steps(ready, key_file)
 
 
-def _has_link(ready: ReadyInfo) -> bool:
+def _has_sign_in_link(ready: ReadyInfo) -> bool:
     """Whether the address of the console signs in."""
     return "#" in (ready.console or "")
 
 
 def _sign_in_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
-    if _has_link(ready):
+    if _has_sign_in_link(ready):
         text = f"Open this single-use sign-in link in a browser within {LIFETIME_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
         yield from (Text(ready.console or "", "bold yellow"), Text())
@@ -156,7 +156,7 @@ def _sign_in_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
         yield from (Text(), Text("Root key, shown only this once. Keep it safe:", "bold"), Text())
         yield from (Text(ready.root_key, "bold yellow"), Text())
     elif key_file:
-        advice = "Keep it safe." if _has_link(ready) else "Log in with it, and delete that file."
+        advice = "Keep it safe." if _has_sign_in_link(ready) else "Log in with it, and delete that file."
         yield Text(f"The root key is in {key_file}. {advice}")
 
 
