@@ -137,7 +137,7 @@ def _banner_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
         yield Text(f"  joined {ready.joined}; its keys {are}")
     yield from _sign_in_lines(ready, key_file)
     if ready.root_key or ready.is_open or _has_sign_in_link(ready):
-        yield from _first_steps(ready, key_file)
+        yield from _getting_started_lines(ready, key_file)
 
 
 def _has_sign_in_link(ready: ReadyInfo) -> bool:
@@ -160,7 +160,7 @@ def _sign_in_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
         yield Text(f"The root key is in {key_file}. {advice}")
 
 
-def _first_steps(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
+def _getting_started_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
     program = _program_name()
     yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
