@@ -175,7 +175,7 @@ def _getting_started_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[
         yield Text(f"{login}      # asks for the root key")
     yield Text(f"  {program} sync ~/notes {ready.url}/notes --watch")
     if not key_file:
-        yield from _with_curl(ready)
+        yield from _curl_example_lines(ready)
     if not (ready.joined or ready.is_open):  # joining needs a root key
         yield Text("To add a second node, after logging in:")
         tls = " --tls auto" if ready.fingerprint else ""
@@ -184,7 +184,7 @@ def _getting_started_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[
         yield Text(f"  {program} start -D {data} -p {port}{tls} --join {ready.url}")
 
 
-def _with_curl(ready: ReadyInfo) -> Iterator[Text]:
+def _curl_example_lines(ready: ReadyInfo) -> Iterator[Text]:
     yield Text("Or use curl:")
     if not ready.is_open:
         yield Text("  KEY=...      # the root key")
