@@ -15,7 +15,7 @@ from typer.core import TyperCommand, TyperGroup
 
 _MAX_WIDTH: Final = 100
 _INDENT: Final = "  "
-_FLAGS: Final = 26
+_FLAG_COLUMN_WIDTH: Final = 26
 """Width of the column of flags; the help of a longer flag begins on the next line."""
 
 
@@ -99,7 +99,7 @@ def _format_help_section(title: str, rows: Iterable[tuple[str, str]], width: int
     if not table:
         return
     yield from ("", f"{title}:")
-    column = min(_FLAGS, max(len(name) for name, _ in table)) + 2
+    column = min(_FLAG_COLUMN_WIDTH, max(len(name) for name, _ in table)) + 2
     for name, text in table:
         lines = _wrapped(text, width - column - len(_INDENT)) or [""]
         if len(name) + 2 > column:
