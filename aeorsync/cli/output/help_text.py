@@ -29,7 +29,7 @@ class _HelpFormatMixin:
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:  # noqa: ANN401
         """Return what follows the name of the command."""
-        return usage(self, ctx)
+        return usage_pieces(self, ctx)
 
 
 class Command(_HelpFormatMixin, TyperCommand):
@@ -40,7 +40,7 @@ class Group(_HelpFormatMixin, TyperGroup):
     """A group of commands."""
 
 
-def usage(command: Any, ctx: Any) -> list[str]:  # noqa: ANN401  # typer hides what these are
+def usage_pieces(command: Any, ctx: Any) -> list[str]:  # noqa: ANN401  # typer hides what these are
     """Return the arguments for the usage line, after the name of the command."""
     pieces = ["[OPTIONS]"]
     for one in command.get_params(ctx):
@@ -51,7 +51,7 @@ def usage(command: Any, ctx: Any) -> list[str]:  # noqa: ANN401  # typer hides w
 
 
 def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
-    yield f"Usage: {ctx.command_path} {' '.join(usage(command, ctx))}"
+    yield f"Usage: {ctx.command_path} {' '.join(usage_pieces(command, ctx))}"
     for paragraph in (command.help or "").split("\n\n"):
         yield ""
         yield from _wrapped(paragraph, width)

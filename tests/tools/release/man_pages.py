@@ -104,7 +104,7 @@ def head(context: typer.Context, version: str) -> Iterator[str]:
     yield from (".nh", ".ad l")  # names of variables are not to be cut in two
     yield from (".SH NAME", f"{name} \\-", *wrapped(summary.removesuffix(".")))
     yield from (".SH SYNOPSIS", f".B {plain(context.command_path)}")
-    yield plain(" ".join(help_text.usage(command, context)))
+    yield plain(" ".join(help_text.usage_pieces(command, context)))
     yield from (".SH DESCRIPTION", *paragraphs(command.help))
     yield from listed(".SH OPTIONS", [*arguments(context), *options(context)])
 
@@ -137,7 +137,7 @@ def below(context: typer.Context) -> Iterator[str]:
         if n == 0:
             yield ".SH COMMANDS"
         name = one.command_path.removeprefix(context.command_path).strip()
-        yield f".SS {plain(name)} {plain(' '.join(help_text.usage(one.command, one)))}"
+        yield f".SS {plain(name)} {plain(' '.join(help_text.usage_pieces(one.command, one)))}"
         yield from paragraphs(one.command.help)
         own = [row for row in options(one) if row not in shared]
         yield from listed("", [*arguments(one), *own])
