@@ -62,7 +62,7 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
     )
     options = [one for one in shown if one.param_type_name == "option"]
     yield from _format_help_section(
-        "Options", ((flags(one), parameter_help(one)) for one in options), width
+        "Options", ((format_flags(one), parameter_help(one)) for one in options), width
     )
     if hasattr(command, "list_commands"):
         below = [command.commands[name] for name in command.list_commands(ctx)]
@@ -80,7 +80,7 @@ def metavar(argument: Any) -> str:  # noqa: ANN401
     return str(argument.metavar or argument.name.upper()).strip("[]")
 
 
-def flags(option: Any) -> str:  # noqa: ANN401
+def format_flags(option: Any) -> str:  # noqa: ANN401
     """Return the flags of an option, with the name of its value."""
     names = ", ".join(sorted([*option.opts, *option.secondary_opts], key=len))
     return names if option.is_flag else f"{names} {option.metavar or 'VALUE'}"

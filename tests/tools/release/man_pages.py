@@ -170,7 +170,7 @@ def options(context: typer.Context) -> list[tuple[str, str]]:
     """Return the options of a command, each with its help."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
-        (help_text.flags(one), help_text.parameter_help(one))
+        (help_text.format_flags(one), help_text.parameter_help(one))
         for one in shown
         if one.param_type_name == "option" and one.name != "help"
     ]
