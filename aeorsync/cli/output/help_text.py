@@ -72,7 +72,7 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
             rows = ((one.name, (one.help or "").partition("\n\n")[0]) for one in some)
             yield from _format_help_section(title, rows, width)
     if command.epilog:
-        yield from _examples(command.epilog, width)
+        yield from _format_epilog(command.epilog, width)
 
 
 def metavar(argument: Any) -> str:  # noqa: ANN401
@@ -109,7 +109,7 @@ def _format_help_section(title: str, rows: Iterable[tuple[str, str]], width: int
         yield from (_INDENT + " " * column + line for line in lines)
 
 
-def _examples(epilog: str, width: int) -> Iterator[str]:
+def _format_epilog(epilog: str, width: int) -> Iterator[str]:
     """Yield the end of a help text; wraps titles and sentences, but not the lines to copy."""
     was_example = True
     for paragraph in epilog.strip().split("\n\n"):
