@@ -54,7 +54,7 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
     yield f"Usage: {ctx.command_path} {' '.join(usage_pieces(command, ctx))}"
     for paragraph in (command.help or "").split("\n\n"):
         yield ""
-        yield from _wrapped(paragraph, width)
+        yield from _wrap_text(paragraph, width)
     shown = [one for one in command.get_params(ctx) if not one.hidden]
     arguments = [one for one in shown if one.param_type_name == "argument" and one.help]
     yield from _format_help_section(
@@ -101,7 +101,7 @@ def _format_help_section(title: str, rows: Iterable[tuple[str, str]], width: int
     yield from ("", f"{title}:")
     column = min(_FLAG_COLUMN_WIDTH, max(len(name) for name, _ in table)) + 2
     for name, text in table:
-        lines = _wrapped(text, width - column - len(_INDENT)) or [""]
+        lines = _wrap_text(text, width - column - len(_INDENT)) or [""]
         if len(name) + 2 > column:
             yield _INDENT + name
         else:
@@ -116,11 +116,11 @@ def _format_epilog(epilog: str, width: int) -> Iterator[str]:
         is_example = not paragraph.endswith((".", ":"))
         if not is_example and was_example:
             yield ""
-        yield from [_INDENT + paragraph] if is_example else _wrapped(paragraph, width)
+        yield from [_INDENT + paragraph] if is_example else _wrap_text(paragraph, width)
         was_example = is_example
 
 
-def _wrapped(text: str, width: int) -> list[str]:
+def _wrap_text(text: str, width: int) -> list[str]:
     return textwrap.wrap(
         " ".join(text.split()), width, break_long_words=False, break_on_hyphens=False
     )
