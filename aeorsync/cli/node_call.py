@@ -105,7 +105,7 @@ def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
-        steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.first_steps(node)
+        steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.getting_started_hint(node)
         return CommandError(error.message + steps, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnconfirmedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)

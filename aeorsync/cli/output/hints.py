@@ -10,7 +10,7 @@ from aeorsync.config.settings import (
 from aeorsync.errors import ReadOnlyError, UnauthorizedError
 
 
-def first_steps(node: TargetNode) -> str:
+def getting_started_hint(node: TargetNode) -> str:
     """Return advice on how to begin, if the user has named no server and none runs here."""
     if node.url != DEFAULT_URL or Profiles.for_current_user().all():
         return ""

@@ -14,10 +14,10 @@ def test_the_suggested_next_step_depends_on_the_stored_logins(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     nobody, refused = TargetNode(DEFAULT_URL, None), UnauthorizedError("why")
-    assert "aeorsync start" in hints.first_steps(nobody)
+    assert "aeorsync start" in hints.getting_started_hint(nobody)
     assert "logged in" not in hints.explain_key_refusal(nobody, refused, "why")
     Profiles.for_current_user().save(Profile("default", "http://a:1", "aeor_k_some"))
-    assert hints.first_steps(nobody) == ""
+    assert hints.getting_started_hint(nobody) == ""
     told = hints.explain_key_refusal(nobody, refused, "why")
     assert f"you are logged in to http://a:1. Log in: aeorsync login {DEFAULT_URL}" in told
     assert hints.explain_key_refusal(TargetNode(DEFAULT_URL, "key"), refused, "why").startswith(
