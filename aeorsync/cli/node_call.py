@@ -102,7 +102,7 @@ class CommandError(AeorError):
 def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
     """Convert the error of a rejected or failed request into a `CommandError`."""
     if isinstance(error, UntrustedError) and error.is_unknown:
-        return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
+        return CommandError(hints.unknown_ca_hint(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
         steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.getting_started_hint(node)

@@ -17,7 +17,7 @@ def getting_started_hint(node: TargetNode) -> str:
     return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
 
 
-def unknown_authority(node: TargetNode) -> str:
+def unknown_ca_hint(node: TargetNode) -> str:
     """Return advice for a server whose certificate is signed by an unknown CA."""
     if Profiles.for_current_user().ca_fingerprint_of(node.url) is None:
         return (

@@ -97,7 +97,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown:
-            return hints.unknown_authority(node)
+            return hints.unknown_ca_hint(node)
     if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
         forget = forget_command(folder.local)
         return f"{reason}. {_START_AFRESH.format(forget=forget)}"
