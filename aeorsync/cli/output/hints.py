@@ -32,7 +32,7 @@ def unknown_ca_hint(node: TargetNode) -> str:
     )
 
 
-def access_revoked(node: TargetNode) -> str:
+def access_revoked_hint(node: TargetNode) -> str:
     """Return advice for a key that the server used to accept and now rejects."""
     return (
         "This computer's access was revoked. Your files are kept. To reconnect, ask for a "

@@ -93,7 +93,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
     reason = describe_error(error)
     if node is not None:
         if isinstance(error, UnauthorizedError) and uses_stored_key(node):
-            return hints.access_revoked(node)
+            return hints.access_revoked_hint(node)
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown:

@@ -91,10 +91,10 @@ def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
 
 def test_the_advice_for_a_refused_key_names_the_profile_that_has_it(aeorsync: Call) -> None:
     aeorsync("login", B, give=b"second")
-    assert hints.access_revoked(resolve_target(B, None)).endswith(f"aeorsync login {B}")
+    assert hints.access_revoked_hint(resolve_target(B, None)).endswith(f"aeorsync login {B}")
     node = resolve_target(A, None)
     for advice in (
-        hints.access_revoked(node),
+        hints.access_revoked_hint(node),
         hints.explain_key_refusal(node, UnauthorizedError("no"), "no"),
     ):
         assert advice.endswith(f"aeorsync login {A} --profile a.example")
