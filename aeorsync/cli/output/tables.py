@@ -10,7 +10,7 @@ from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
-_PEER: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
+_PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
 _COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
 _ALSO_SYNCED: Final = ("last_push_at", "last_offer_at")
@@ -19,7 +19,7 @@ _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 def peers_table(peers: list[dict[str, Any]]) -> Group:
     """Return a table of the peers in a reply of ``GET /sync/peers``, with notes on each below."""
-    rows = table(*_PEER, no_wrap=_PEER)
+    rows = table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
     remarks = []
     for peer in peers:
         state = "paused" if not peer.get("enabled", True) else str(peer["state"])
