@@ -11,7 +11,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
-_CYCLE: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
+_CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
 _COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
 _ALSO_SYNCED: Final = ("last_push_at", "last_offer_at")
 _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
@@ -46,7 +46,7 @@ def peer_name(peer: dict[str, Any]) -> str:
 
 def cycles_table(report: dict[str, Any], direction: str) -> Group:
     """Return a table of the cycles in a reply of ``POST /sync/trigger``, with failures below."""
-    rows = table(*_CYCLE, no_wrap=_CYCLE)
+    rows = table(*_CYCLE_COLUMNS, no_wrap=_CYCLE_COLUMNS)
     remarks = []
     for result in report["results"]:
         is_ok = result["ok"]
