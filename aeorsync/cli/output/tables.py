@@ -13,7 +13,7 @@ from aeorsync.runtime.redact import printable
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
 _COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
-_ALSO_SYNCED: Final = ("last_push_at", "last_offer_at")
+_OTHER_SYNC_TIME_FIELDS: Final = ("last_push_at", "last_offer_at")
 _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 
@@ -31,7 +31,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
         rows.add_row(
             name,
             Text(state, _COLOURS.get(state, "dim")),
-            ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _ALSO_SYNCED))),
+            ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS))),
             _format_clock_offset(peer),
         )
         notes = map(printable, _notes(peer))
