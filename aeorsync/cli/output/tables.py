@@ -31,7 +31,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
         rows.add_row(
             name,
             Text(state, _COLOURS.get(state, "dim")),
-            ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS))),
+            format_time_ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS))),
             _format_clock_offset(peer),
         )
         notes = map(printable, _notes(peer))
@@ -71,7 +71,7 @@ def describe_failed_cycles(report: dict[str, Any], direction: str) -> str | None
     return f"{bad} of {bad + report['peers_synced']} peers did not {direction}" if bad else None
 
 
-def ago(ms: int) -> str:
+def format_time_ago(ms: int) -> str:
     """Return how long ago a time was, in words; 0 stands for never."""
     return f"{format_duration(max(0, SystemClock().now_ms() - ms) // 1000)} ago" if ms else "never"
 
@@ -101,7 +101,7 @@ def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
         return None
     tried_at, tries = status.get("last_attempt_at"), status.get("consecutive_failures")
-    return f"tried {count(tries, 'time')}, last {ago(tried_at)}" if tried_at and tries else None
+    return f"tried {count(tries, 'time')}, last {format_time_ago(tried_at)}" if tried_at and tries else None
 
 
 def _notes(peer: dict[str, Any]) -> list[str]:
@@ -110,7 +110,7 @@ def _notes(peer: dict[str, Any]) -> list[str]:
     errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
     notes = list(dict.fromkeys(text for text in errors if text))
     if peer.get("last_offer_at") and peer["state"] != "active":
-        notes.append(f"it pushes to this node, last {ago(peer['last_offer_at'])}")
+        notes.append(f"it pushes to this node, last {format_time_ago(peer['last_offer_at'])}")
     return notes + describe_peer_settings(peer)
 
 

@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.filesize import decimal
 from rich.text import Text
 
-from aeorsync.cli.output.tables import ago
+from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.cli.sync.held import held_facts, with_command_lines
 from aeorsync.cli.sync.messages import prefix_with_path
@@ -121,7 +121,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     yield Text.assemble(
         "  ",
         (_describe_state(note, status.client), _STYLES[note.state]),
-        f"; {_CLIENTS[status.client]}; last pass {ago(note.last_pass)}",
+        f"; {_CLIENTS[status.client]}; last pass {format_time_ago(note.last_pass)}",
     )
     yield from _wrap_message(note.reason, width)
     yield from _wrap_message(status.advice, width)
@@ -178,11 +178,11 @@ def _describe_state(note: StatusRecord, client: ClientState) -> str:
         case FolderState.PROBLEMS:
             text = f"not in sync: {note.problem_count} problem{'s' * (note.problem_count != 1)}"
         case FolderState.OFFLINE:
-            since = ago(note.offline_since)
+            since = format_time_ago(note.offline_since)
             text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
         case FolderState.STOPPED:
             is_waiting = note.cause and is_current
-            text = f"waiting for {_duration(ago(note.since))}" if is_waiting else "stopped"
+            text = f"waiting for {_duration(format_time_ago(note.since))}" if is_waiting else "stopped"
         case FolderState.NEW:
             text = "never completed a sync"
     return text
