@@ -34,7 +34,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
             format_time_ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS))),
             _format_clock_offset(peer),
         )
-        notes = map(printable, _notes(peer))
+        notes = map(printable, _peer_remarks(peer))
         remarks += [Text(note if called in note else f"{called}: {note}") for note in notes]
     return Group(rows, *remarks)
 
@@ -104,7 +104,7 @@ def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
     return f"tried {count(tries, 'time')}, last {format_time_ago(tried_at)}" if tried_at and tries else None
 
 
-def _notes(peer: dict[str, Any]) -> list[str]:
+def _peer_remarks(peer: dict[str, Any]) -> list[str]:
     """Return the problems of a peer, and the settings of its connection."""
     error = peer["sync_status"]["last_error"]
     errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
