@@ -17,7 +17,7 @@ from rich.text import Text
 from aeorsync.runtime.redact import printable
 
 COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
-_WHOLE: Final = frozenset({"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"})
+_NO_WRAP_COLUMNS: Final = frozenset({"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"})
 _RIGHT: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
 
 
@@ -56,7 +56,7 @@ def name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
     return shown
 
 
-def table(*columns: str, no_wrap: Container[str] = _WHOLE) -> Table:
+def table(*columns: str, no_wrap: Container[str] = _NO_WRAP_COLUMNS) -> Table:
     """Return a table that truncates nothing, so that its values can be copied.
 
     Values in the ``no_wrap`` columns stay on one line if they fit.
