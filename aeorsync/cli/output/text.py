@@ -18,7 +18,7 @@ from aeorsync.runtime.redact import printable
 
 COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
 _NO_WRAP_COLUMNS: Final = frozenset({"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"})
-_RIGHT: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
+_RIGHT_ALIGNED_COLUMNS: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
 
 
 def console(*, err: bool = False) -> Console:
@@ -63,7 +63,7 @@ def table(*columns: str, no_wrap: Container[str] = _NO_WRAP_COLUMNS) -> Table:
     """
     result = Table(box=SIMPLE_HEAD, pad_edge=False, show_edge=False, header_style="dim")
     for column in columns:
-        side: Literal["left", "right"] = "right" if column in _RIGHT else "left"
+        side: Literal["left", "right"] = "right" if column in _RIGHT_ALIGNED_COLUMNS else "left"
         result.add_column(column, justify=side, overflow="fold", no_wrap=column in no_wrap)
     return result
 
@@ -82,7 +82,7 @@ def aligned_lines(columns: Sequence[str], rows: Iterable[Sequence[str | Text]]) 
         for cell, width, column in zip(row, widths, columns, strict=False):
             blanks = " " * (width - cell.cell_len)
             line.append_text(
-                Text(blanks) + cell if column in _RIGHT else cell + Text(blanks)
+                Text(blanks) + cell if column in _RIGHT_ALIGNED_COLUMNS else cell + Text(blanks)
             ).append("  ")
         lines.append(line.append_text(row[-1]))
     return lines
