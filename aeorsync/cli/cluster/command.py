@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.cli.output.text import console
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
@@ -428,7 +428,7 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
     state = send_request(node, "PUT", LEAVING_ROUTE)
     try:
-        with console(err=True).status(describe_leaving(state)) as shown:
+        with make_console(err=True).status(describe_leaving(state)) as shown:
             while not state["done"]:
                 asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
                 state = send_request(node, "GET", LEAVING_ROUTE)

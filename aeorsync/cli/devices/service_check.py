@@ -12,7 +12,7 @@ from typing import Final
 from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import console, count
+from aeorsync.cli.output.text import make_console, count
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
@@ -53,7 +53,7 @@ class ServiceCheck:
 
     def wait(self, manager: ServiceManager) -> None:
         """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
-        with console(err=True).status("Waiting for the service to sync") as spinner:
+        with make_console(err=True).status("Waiting for the service to sync") as spinner:
             progress, progress_at = None, self._clock.monotonic()
             while True:
                 status = read_status(find_folder_record(self._folder))

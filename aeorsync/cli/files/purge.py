@@ -16,7 +16,7 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, s
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
-    console,
+    make_console,
     count,
     format_time,
     join_printable,
@@ -290,7 +290,7 @@ def _format_first_names(names: Sequence[str]) -> str:
 
 def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
     """Wait for the reachable nodes to finish, and return the progress of all nodes."""
-    with console(err=True).status("the nodes are removing it") as shown:
+    with make_console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
             asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
             state = _fetch_purge_status(node, name)

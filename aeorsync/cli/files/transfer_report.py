@@ -21,7 +21,7 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import console, count, say, say_json, size
+from aeorsync.cli.output.text import make_console, count, say, say_json, size
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
     AeorError,
@@ -80,7 +80,7 @@ class TransferReport:
             problems = [{"path": path, "error": reason} for path, reason in self.problems]
             fields = {"files": self.transferred, "skipped": self.skipped, "bytes": self.size}
             say_json({**fields, "problems": problems})
-        elif not is_quiet and console(err=True).is_terminal:
+        elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
             text = f"{count(len(self.transferred), 'file')} {verb}{same}, {size(self.size)}"
             say(Text(text, "dim"), err=True)
@@ -138,7 +138,7 @@ class ProgressBar:
 @contextmanager
 def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator[ProgressBar]:
     """Show a progress bar if standard error is a terminal. On Ctrl-C, explain how to resume."""
-    out = console(err=True)
+    out = make_console(err=True)
     columns = (
         TextColumn("{task.description}", markup=False),
         BarColumn(),

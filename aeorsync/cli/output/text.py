@@ -21,14 +21,14 @@ _NO_WRAP_COLUMNS: Final = frozenset({"VERSION", "STORED", "MODIFIED", "DELETED",
 _RIGHT_ALIGNED_COLUMNS: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
 
 
-def console(*, err: bool = False) -> Console:
+def make_console(*, err: bool = False) -> Console:
     """Return a console that interprets no markup."""
     return Console(stderr=err, highlight=False, markup=False, emoji=False)
 
 
 def say(*parts: RenderableType, err: bool = False) -> None:
     """Print human-readable output. Lines are never truncated."""
-    out = console(err=err)
+    out = make_console(err=err)
     if out.color_system is None and all(isinstance(part, Text) for part in parts):
         # The same output as below, in a tenth of the time: a pipe may get very many names.
         out.file.write("".join(f"{part}\n" for part in parts))

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import console
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -206,7 +206,7 @@ class LocalFolder:
                     raise FolderUnusableError(error.message) from error
                 await bridge.run(complete, ledger, outcome)
 
-        with console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
+        with make_console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
             run_with_client(self._node, dry_run)
         return found
 
@@ -277,7 +277,7 @@ class LocalFolder:
             async with self._sync(client, step, self._record.ledger, spared) as sync:
                 return await sync.run_once()
 
-        with console(err=True).status(_ACTIVITIES[step]):
+        with make_console(err=True).status(_ACTIVITIES[step]):
             self._outcome = outcome = run_with_client(self._node, passes)
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
