@@ -23,7 +23,7 @@ from rich.text import Text
 from aeorsync.cli.commands import ServerOptions, shell_server_options
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.synced_paths import SyncedPath, find_synced_paths
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, TargetNode
@@ -66,11 +66,11 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
                 raise
             raise CommandError(f"{error.message}\n{advice}", error.exit_code) from error
         if is_on_server:
-            say(Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True)
+            print_lines(Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True)
             return None
         if not (os.isatty(0) or text.startswith(("/", "~")) or f"/{text}".rstrip("/") == path):
             notice = f"Reading {text} as {path}, since it is in a synced folder"
-            say(Text(printable(f"{notice}. For the server's root, write /{text}")), err=True)
+            print_lines(Text(printable(f"{notice}. For the server's root, write /{text}")), err=True)
     return ServerPath(node, path, text.endswith("/"), synced.local)
 
 
@@ -159,4 +159,4 @@ def warn_unless_syncing(local: Path) -> None:
             )
         else:
             return
-        say(Text(f"The server was changed. {pending}"), err=True)
+        print_lines(Text(f"The server was changed. {pending}"), err=True)

@@ -177,10 +177,10 @@ def print_response(
         print(json.dumps(reply), flush=True)  # noqa: T201 - this line is the product
         return
     # Imported here: `aeorsync sync` without a terminal does not need it.
-    from aeorsync.cli.output.text import say  # noqa: PLC0415
+    from aeorsync.cli.output.text import print_lines  # noqa: PLC0415
 
     # Texts from a node are untrusted: escape them, and never interpret them as markup.
-    say(*draw(_escape_json(reply)))
+    print_lines(*draw(_escape_json(reply)))
 
 
 def _escape_json(value: Any) -> Any:  # noqa: ANN401  # any JSON

@@ -22,7 +22,7 @@ from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
-from aeorsync.cli.output.text import say, table
+from aeorsync.cli.output.text import print_lines, table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock
@@ -118,12 +118,12 @@ def create(
     created = caller.request("POST", "/auth/keys", body)
     caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):
-        say(Text(printable(f"warning: {text}")), err=True)
+        print_lines(Text(printable(f"warning: {text}")), err=True)
     warn_of_unmatched_denials(node, api_rules)
     if _is_root_key(created) and not (root or should_confirm):
         text = "warning: a root key was created because no rule was given; pass --root to confirm"
         undo = node_command(node, "keys", "revoke", created["key_id"])
-        say(Text(f"{text}. To revoke it: {undo}"), err=True)
+        print_lines(Text(f"{text}. To revoke it: {undo}"), err=True)
 
 
 @keys.command("revoke", epilog=EPILOG)

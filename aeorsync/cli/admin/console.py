@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
-from aeorsync.cli.output.text import format_time, say, say_json
+from aeorsync.cli.output.text import format_time, print_lines, say_json
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import printable
 
@@ -55,9 +55,9 @@ def console(
     if as_json:
         say_json({**created, "url": link})
         return
-    say(Text(link))
+    print_lines(Text(link))
     if "#" in link:
-        say(
+        print_lines(
             Text(
                 f"single-use sign-in link, valid until {format_time(created['expires_at'])}", "dim"
             )

@@ -6,7 +6,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
-from aeorsync.cli.output.text import join_printable, say
+from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import TargetNode
 
 
@@ -28,4 +28,4 @@ def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) 
                 f"{join_printable(map(peer_name, disconnected))}. The change takes effect "
                 "there only after the nodes have synced"
             )
-            say(Text(text, "yellow"), err=True)
+            print_lines(Text(text, "yellow"), err=True)

@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
-from aeorsync.cli.output.text import say, say_json, table
+from aeorsync.cli.output.text import print_lines, say_json, table
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import (
@@ -107,7 +107,7 @@ def login(
         return
     name = _profile_name(profile)
     if cluster_ca is not None and fingerprint is not None:
-        say(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
+        print_lines(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
     given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with an invitation code, a host name is enough
         values.parse_url(given)
@@ -130,8 +130,8 @@ def login(
     if as_json:
         say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
-    say(Text(f"logged in to {node.url} (aeorsync {version})"))
-    say(Text(f"the key is stored as profile {name} in {file}", "dim"))
+    print_lines(Text(f"logged in to {node.url} (aeorsync {version})"))
+    print_lines(Text(f"the key is stored as profile {name} in {file}", "dim"))
 
 
 def _target_from_api_key(
@@ -194,11 +194,11 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
     copies = [name for name in profiles.names_for_key(old.url, old.key) if name != replaced_name]
     name = copies[0] if copies else profiles.unused_name(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
-    say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
+    print_lines(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
     try:
         folders.rename_profile(folders.find_config_file(None), old.url, old.name, name)
     except StartupError as error:
-        say(Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True)
+        print_lines(Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True)
 
 
 @commands.command("logout", epilog=LOGOUT_EPILOG)
@@ -210,11 +210,11 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
     for other in profiles.names_for_key(old.url, old.key) if old.key else ():
         text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"
-        say(Text(text, "yellow"), err=True)
+        print_lines(Text(text, "yellow"), err=True)
     if as_json:
         say_json({"removed": name})
         return
-    say(Text(f"removed profile {name}; its key stays valid until it is revoked"))
+    print_lines(Text(f"removed profile {name}; its key stays valid until it is revoked"))
 
 
 def _read_secret() -> str:
@@ -241,9 +241,9 @@ def _list_logins(*, as_json: bool) -> None:
     if as_json:
         say_json({"items": [{"profile": one.name, "url": one.url} for one in profiles]})
     elif not profiles:
-        say(Text("no logins. Store one: aeorsync login URL", "dim"))
+        print_lines(Text("no logins. Store one: aeorsync login URL", "dim"))
     else:
         rows = table("PROFILE", "SERVER")
         for one in profiles:
             rows.add_row(Text(one.name, "bold"), Text(one.url))
-        say(rows)
+        print_lines(rows)

@@ -18,7 +18,7 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import aligned_lines, count, say, say_json
+from aeorsync.cli.output.text import aligned_lines, count, print_lines, say_json
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
@@ -208,7 +208,7 @@ def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
         )
         for one in found.findings[:_MAX_SHOWN]
     ]
-    say(*aligned_lines(("KIND", "PROBLEM", "PATH"), rows))
+    print_lines(*aligned_lines(("KIND", "PROBLEM", "PATH"), rows))
     rest = found.count - min(len(found.findings), _MAX_SHOWN)
     if rest:
         _print(f"... and {rest} more; --json lists up to {len(found.findings)}")
@@ -229,4 +229,4 @@ def _tree_label(finding: Finding) -> Text:
 
 
 def _print(text: str, style: str = "") -> None:
-    say(Text(text, style))
+    print_lines(Text(text, style))

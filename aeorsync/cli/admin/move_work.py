@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.text import Text
 
 from aeorsync.cli.admin.maintenance_work import show_progress
-from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.output.text import print_lines, say_json
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
@@ -61,8 +61,8 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
             }
         )
         return
-    say(Text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now."))
-    say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
+    print_lines(Text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now."))
+    print_lines(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
     words = (
         "--postgres",
         storage.postgres,
@@ -71,8 +71,8 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         "--auth",
         f"file://{file}",
     )
-    say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
-    say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
+    print_lines(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
+    print_lines(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 
 
 def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
@@ -98,15 +98,15 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     if as_json:
         say_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
         return
-    say(Text(f"The data is in {folder.path} now. Start the node:"))
-    say(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
-    say(
+    print_lines(Text(f"The data is in {folder.path} now. Start the node:"))
+    print_lines(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
+    print_lines(
         Text(
             f"The root key in {file} is valid only with --auth file://{file}. Other keys remain "
             "valid."
         )
     )
-    say(Text("The tables and the bucket are no longer used. You can remove them."))
+    print_lines(Text("The tables and the bucket are no longer used. You can remove them."))
 
 
 def _require_shared_storage(settings: Settings) -> tuple[SharedPlace, Path]:
@@ -166,7 +166,7 @@ def _show_root_key_once(file: Path, root_key: str | None, *, as_json: bool) -> I
     def print_root_key() -> None:
         if root_key is not None:
             title = f"Root key of {file}, shown only this once. Keep it safe:"
-            say(Text(title), Text(f"  {root_key}", "bold yellow"), err=as_json)
+            print_lines(Text(title), Text(f"  {root_key}", "bold yellow"), err=as_json)
 
     if not as_json:
         print_root_key()

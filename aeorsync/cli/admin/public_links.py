@@ -22,7 +22,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
-from aeorsync.cli.output.text import aligned_lines, count, say
+from aeorsync.cli.output.text import aligned_lines, count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
@@ -137,7 +137,7 @@ def share(
         created = send_request(what.node, "POST", "/auth/keys", wish.request_body(what.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
     for text in created.get("warnings", ()):
-        say(Text(printable(text), "yellow"), err=True)
+        print_lines(Text(printable(text), "yellow"), err=True)
 
 
 def _ask_password() -> str:

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.globs import literal_prefix
@@ -38,7 +38,7 @@ def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -
         # The change itself has succeeded, so a failed check must not fail the command.
         with suppress(CommandError, BadRequestError, NotFoundError):
             if problem := _describe_mismatch(node, parse(text)):
-                say(Text(printable(f"warning: {what} {problem}"), "yellow"), err=True)
+                print_lines(Text(printable(f"warning: {what} {problem}"), "yellow"), err=True)
 
 
 def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:

@@ -19,7 +19,7 @@ from aeorsync.cli.output.text import (
     count,
     format_time,
     name,
-    say,
+    print_lines,
     say_json,
     size,
 )
@@ -59,12 +59,12 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
         say_json({"items": to_json(conflicts), "count": len(conflicts)})
         return
     if not conflicts:
-        say(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
+        print_lines(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
     rows = [
         (format_time(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts
     ]
-    say(
+    print_lines(
         *aligned_lines(("SINCE", "WHAT", "PATH"), rows),
         Text("Show the versions: aeorsync conflicts show PATH", "dim"),
     )
@@ -84,7 +84,7 @@ async def _list_readable_conflicts(client: BaseClient, where: ServerPath) -> tup
     for root in named:
         command = node_command(where.node, "conflicts", "list", root)
         text = f"{count(locked_counts[root], 'conflict')} in a private folder: {command}"
-        say(Text(f"note: {text}", "yellow"), err=True)
+        print_lines(Text(f"note: {text}", "yellow"), err=True)
     return found, bool(named)
 
 
@@ -101,7 +101,7 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         say_json(to_json(conflict))
         return
-    say(*_render_conflict(conflict))
+    print_lines(*_render_conflict(conflict))
 
 
 def compare_versions(where: ServerPath, old: str, new: str) -> None:
@@ -147,12 +147,12 @@ def resolve(
         say_json({"resolved": resolved, "errors": failed, "dry_run": dry_run})
     else:
         for one in done:
-            say(*_result_lines(node, one, dry_run=dry_run))
+            print_lines(*_result_lines(node, one, dry_run=dry_run))
         undoable = [one.conflict.path for one in done if not one.chosen.deleted]
         if undoable and not dry_run and not _opened_private_folder(wanted):
-            say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan"))
+            print_lines(Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan"))
         if not done and not failed:
-            say(Text("no conflicts there", "green"))
+            print_lines(Text("no conflicts there", "green"))
     _report_failures(failed)
 
 
@@ -171,15 +171,15 @@ def keep_both(
     else:
         for one in done:
             if not one.copies:
-                say(Text(f"{printable(one.path)}: resolved; there was no other version to save"))
+                print_lines(Text(f"{printable(one.path)}: resolved; there was no other version to save"))
             for copy in one.copies:
                 text = f"the other version is now {printable(copy.path)}"
-                say(Text(f"{printable(one.path)}: {text}"))
+                print_lines(Text(f"{printable(one.path)}: {text}"))
         if done and not _opened_private_folder(wanted):
             undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
-            say(Text("To undo it:"), Text(f"  {undo}", "cyan"))
+            print_lines(Text("To undo it:"), Text(f"  {undo}", "cyan"))
         elif not (done or failed):
-            say(Text("no conflicts there", "green"))
+            print_lines(Text("no conflicts there", "green"))
     _report_failures(failed)
 
 
@@ -221,9 +221,9 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
         say_json({"undone": to_json(done), "errors": failed})
     else:
         for one in done:
-            say(Text(f"{printable(one.path)} is in conflict again, as it was"))
+            print_lines(Text(f"{printable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
-                say(Text(f"  {printable(copy.path)} is kept because it was modified", "yellow"))
+                print_lines(Text(f"  {printable(copy.path)} is kept because it was modified", "yellow"))
     _report_failures(failed, "reopened")
 
 
@@ -267,7 +267,7 @@ def _report_failures(failed: _Failures, verb: str = "resolved") -> None:
     """
     for problem in failed:
         text = f"{printable(problem['path'])}: {printable(problem['error'])}"
-        say(Text(text, "yellow"), err=True)
+        print_lines(Text(text, "yellow"), err=True)
     if failed:
         raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_reported=True)
 

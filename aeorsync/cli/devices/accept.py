@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.output.text import count, print_lines, say_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -104,7 +104,7 @@ def accept(
         if is_sensitive and all(one.local != local for one in configured_folders()):
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
-        say(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
+        print_lines(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
     setup = set_up_folder(
         node,
         path,
@@ -128,11 +128,11 @@ def accept(
         summary += f" {count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
         state = "The rest stays in sync"
     if setup.stays is ServiceManager.NO:
-        say(Text(f"{summary} {describe_missing_service(local)}"))
+        print_lines(Text(f"{summary} {describe_missing_service(local)}"))
     elif limit is not None:
-        say(Text(f"{summary} {state} while the service runs."), Text(limit))
+        print_lines(Text(f"{summary} {state} while the service runs."), Text(limit))
     else:
-        say(Text(f"{summary} {state}, also after a restart."))
+        print_lines(Text(f"{summary} {state}, also after a restart."))
 
 
 def _has_user_files(local: Path) -> bool:

@@ -26,7 +26,7 @@ from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled,
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_call import CommandError, send_request
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import keeper
 from aeorsync.cli.sync.folder_status import ClientState, read_status
@@ -110,13 +110,13 @@ def set_up_folder(
         forget_old_cluster(folder)
     if known is not None and is_moved:
         text = f"{local} now syncs through {node.url} instead of {known.remote.url}."
-        say(Text(text), err=quiet)
+        print_lines(Text(text), err=quiet)
     lines = [] if (folder.profile or DEFAULT_PROFILE) == name else [f'profile = "{name}"']
     if (folder.direction is Direction.PULL) == may_write:
         lines.append(f'direction = "{direction.value}"')
     if lines:
         text = f"{local} keeps its settings in {file}. To use the new key as intended, write"
-        say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
+        print_lines(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
     manager = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
     status = find_folder_record(folder).read()

@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.output.text import print_lines, say_json
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
@@ -279,23 +279,23 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
     from aeorsync.cli.devices.service import ServiceManager, print_service_limits  # noqa: PLC0415
 
     if manager is ServiceManager.NO:
-        say(Text(describe_missing_service(local), "yellow"), err=True)
+        print_lines(Text(describe_missing_service(local), "yellow"), err=True)
     print_service_limits(manager)
 
 
 def _print_invitation(invitation: JsonResponse) -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
-    say(Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold")))
+    print_lines(Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold")))
     if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
-        say(Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True)
+        print_lines(Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True)
     text = f"The code works once, until {until:%H:%M}."
     if invitation["path"] is None or not sys.stdout.isatty():
-        say(Text(text))
+        print_lines(Text(text))
         return
-    say(Text(f"{text} Or scan this with a phone:"))
-    say(
+    print_lines(Text(f"{text} Or scan this with a phone:"))
+    print_lines(
         Text(
             _render_qr_code(f"{invitation['url']}/console/#sign-in={invitation['code']}"),
             "bright_white on black",
@@ -329,8 +329,8 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
         reason = "after three wrong attempts" if not state["tries_left"] else "unused"
         raise CommandError(f"The code has expired {reason}. Run this command again for a new one")
     if invitation["path"] is None:
-        say(Text(f"{name} joins the cluster."))
+        print_lines(Text(f"{name} joins the cluster."))
         return
     may = "read and change" if may_write else "read"
     what = f"It may {may} {printable(invitation['path'])}; to revoke its access:"
-    say(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))
+    print_lines(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))

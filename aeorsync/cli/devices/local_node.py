@@ -19,7 +19,7 @@ from rich.text import Text
 
 from aeorsync.cli.devices.service import Service, ServiceManager, service_command, install, print_service_limits
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
@@ -69,7 +69,7 @@ def ensure_node_running(
         )
         raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
     text = f"No node is running here yet. Starting one, with its data in {data}"
-    say(Text(text, "dim"), err=True)
+    print_lines(Text(text, "dim"), err=True)
     durable.make_folders(data.parent, mode=0o700)
     manager = install(service) if has_service else ServiceManager.NO
     if manager is not ServiceManager.NO:
@@ -79,7 +79,7 @@ def ensure_node_running(
         return
     with _run_node_in_foreground(service) as process:
         _log_in(url, data, process)
-        say(Text("The node runs until this command exits.", "dim"), err=True)
+        print_lines(Text("The node runs until this command exits.", "dim"), err=True)
         yield
         if process.wait():
             raise CommandError("the node exited with an error", _exit_code_of(process))

@@ -26,7 +26,7 @@ from xml.parsers.expat import ExpatError
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.config import service_environment, services
 from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.disk import durable
@@ -111,7 +111,7 @@ def describe_service_limits(manager: ServiceManager) -> str | None:
 def print_service_limits(manager: ServiceManager) -> None:
     """Print the `describe_service_limits` once, although a command may install two services."""
     if limit := describe_service_limits(manager):
-        say(Text(limit), err=True)
+        print_lines(Text(limit), err=True)
 
 
 def _describe_wsl_limit(manager: ServiceManager) -> str:
@@ -213,7 +213,7 @@ def _upgrade_restart_rules(unit: str, name: str) -> str:
 
 def _warn_of_edited_file(file: Path, command: str) -> None:
     text = f"{file} was edited by hand and is left unchanged. The default command is: {command}"
-    say(Text(printable(text), "yellow"), err=True)
+    print_lines(Text(printable(text), "yellow"), err=True)
 
 
 def _write_keeping_mode(file: Path, data: bytes) -> None:

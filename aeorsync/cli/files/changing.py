@@ -13,7 +13,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import count, join_printable, say, say_json
+from aeorsync.cli.output.text import count, join_printable, print_lines, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
@@ -131,7 +131,7 @@ def mv(
         return
     links = sum(int(one.get("public_links", 0)) for one in moved)
     if links:
-        say(f"{count(links, 'public link')} updated")
+        print_lines(f"{count(links, 'public link')} updated")
 
 
 async def _require_replaceable_targets(client: "BaseClient", targets: Sequence[str]) -> None:

@@ -5,7 +5,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.output.text import say, size
+from aeorsync.cli.output.text import print_lines, size
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MIB
 
@@ -18,21 +18,21 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
     """Show what differs between two contents, each given with a name for it."""
     (old_name, old_bytes), (new_name, new_bytes) = old, new
     if old_bytes == new_bytes:
-        say(Text(f"{old_name} and {new_name} have the same bytes"))
+        print_lines(Text(f"{old_name} and {new_name} have the same bytes"))
         return
     old_lines, new_lines = _split_text_lines(old_bytes), _split_text_lines(new_bytes)
     if old_lines is None or new_lines is None:
-        say(
+        print_lines(
             Text(
                 f"{printable(path)} is not text: {size(len(old_bytes))} in {old_name},"
                 f" {size(len(new_bytes))} in {new_name}"
             )
         )
     elif old_lines == new_lines:
-        say(Text(f"{old_name} and {new_name} differ only in line endings"))
+        print_lines(Text(f"{old_name} and {new_name} differ only in line endings"))
     else:
         for line in difflib.unified_diff(old_lines, new_lines, old_name, new_name, lineterm=""):
-            say(Text(printable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
+            print_lines(Text(printable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
 
 
 def _split_text_lines(body: bytes) -> list[str] | None:

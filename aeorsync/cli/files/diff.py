@@ -11,7 +11,7 @@ from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
     format_time,
-    say,
+    print_lines,
     size,
 )
 from aeorsync.cli.path_arguments import resolve_path
@@ -84,7 +84,7 @@ def diff(
 
     old, new = run_on_paths([where], read_versions, PrivateCheck.MARKER)
     if old == new:
-        say(Text(f"nothing changed: that is {old[0]}"))
+        print_lines(Text(f"nothing changed: that is {old[0]}"))
         return
     comparing.print_diff(where.path, old, new)
 

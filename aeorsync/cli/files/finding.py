@@ -20,7 +20,7 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import format_time, say, say_json
+from aeorsync.cli.output.text import format_time, print_lines, say_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
@@ -145,9 +145,9 @@ def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool)
 
                 say_json(to_json(change))
             elif change.entry is not None:
-                say(_format_change(change, change.entry, is_new=is_ready))
+                print_lines(_format_change(change, change.entry, is_new=is_ready))
             elif change.kind == "reset":
-                say(Text("the server cannot report the missed changes; listing again:", "dim"))
+                print_lines(Text("the server cannot report the missed changes; listing again:", "dim"))
             is_ready = change.kind == "ready" or (is_ready and change.kind != "reset")
             sys.stdout.flush()  # a pipe gets each line at once
 

@@ -24,7 +24,7 @@ from aeorsync.cli.files.transfer_report import (
     run_jobs,
 )
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.client.base import BaseClient
@@ -254,7 +254,7 @@ async def _resolve_version_at(
         if is_same
         else f"as it was written {format_moment(found.written_at)}"
     )
-    say(Text(f"{printable(path)} {what}", "dim"), err=True)
+    print_lines(Text(f"{printable(path)} {what}", "dim"), err=True)
     return found.path or path, ReadSource(version=found.id)
 
 

@@ -8,7 +8,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
-from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.output.text import print_lines, say_json
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.redact import printable
@@ -39,7 +39,7 @@ def hash_(
         say_json({"items": found})
         return
     for one in found:
-        say(f"{one['blake3']}  {printable(one['file'])}")
+        print_lines(f"{one['blake3']}  {printable(one['file'])}")
 
 
 def _hash_file_hex(file: Path) -> str:

@@ -21,7 +21,7 @@ from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
     join_printable,
-    say,
+    print_lines,
     say_json,
     size,
 )
@@ -113,7 +113,7 @@ def history(
         found.reply, lambda it: history_lines(it, limit or _DEFAULT_VERSION_LIMIT), as_json=caller.as_json
     )
     if found.no_timeline_reason:
-        say(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
+        print_lines(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
 
 
 class _PathHistory(NamedTuple):
@@ -162,11 +162,11 @@ def _show_timeline(
         if not found.is_deleted:
             say_json({**found.reply, "timeline": to_json(timeline)})
         return
-    say(*timeline_lines(where, timeline, all_commands=all_commands))
+    print_lines(*timeline_lines(where, timeline, all_commands=all_commands))
     for move in found.reply.get("earlier_paths", ())[:1]:
         earlier = replace(where, path=move["path"], local=None)
         text = f"It was moved here {format_moment(move['moved_at'])}. For the time before:"
-        say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
+        print_lines(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
 async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) -> JsonResponse:

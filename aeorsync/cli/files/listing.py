@@ -28,7 +28,7 @@ from aeorsync.cli.output.text import (
     format_time,
     join_printable,
     name,
-    say,
+    print_lines,
     say_json,
     size,
 )
@@ -225,9 +225,9 @@ def print_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more
 def print_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) -> None:
     """Print entries by name or full path. ``long`` adds sizes and times."""
     if long:
-        say(*entry_rows(entries, full_path=full_path))
+        print_lines(*entry_rows(entries, full_path=full_path))
     else:
-        say(*(format_entry_name(entry, full_path=full_path) for entry in entries))
+        print_lines(*(format_entry_name(entry, full_path=full_path) for entry in entries))
 
 
 @commands.command("tree", epilog=TREE_EPILOG)
@@ -250,7 +250,7 @@ def tree(
     if caller.as_json:
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
-        say(*_render_tree(where, entries))
+        print_lines(*_render_tree(where, entries))
     require_no_forged_entries(entries)
 
 
@@ -293,7 +293,7 @@ def stat(
     ]
     for word, value in fields:
         if value:
-            say(Text.assemble((f"{word:>9}  ", "dim"), value))
+            print_lines(Text.assemble((f"{word:>9}  ", "dim"), value))
 
 
 async def first_entries(
@@ -321,15 +321,15 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
     deleted = [one for one in found if one.moved_to is None]
     if deleted:
         rows = [(format_time(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
-        say(
+        print_lines(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
         )
     else:
-        say(Text("nothing was deleted here", "dim"))
+        print_lines(Text("nothing was deleted here", "dim"))
     if moved := len(found) - len(deleted):
         omitted = count(moved, "moved path")
-        say(Text(f"Not listed: {omitted}. Find one: aeorsync history OLD_PATH", "dim"))
+        print_lines(Text(f"Not listed: {omitted}. Find one: aeorsync history OLD_PATH", "dim"))
 
 
 def parse_sort_field(word: str) -> str:

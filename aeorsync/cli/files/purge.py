@@ -20,7 +20,7 @@ from aeorsync.cli.output.text import (
     count,
     format_time,
     join_printable,
-    say,
+    print_lines,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -109,12 +109,12 @@ def purge(
         stored_path, is_root, is_inside = stored_path + SUFFIX, False, True
     found = preview_purge(where, stored_path, old_versions=old_versions)
     if not caller.as_json:
-        say(_format_purge_counts(found, old_versions=old_versions), err=True)
+        print_lines(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
-            say(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
+            print_lines(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
         else:
-            say(*_describe_consequences(where, found, old_versions=old_versions), err=True)
-            say(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
+            print_lines(*_describe_consequences(where, found, old_versions=old_versions), err=True)
+            print_lines(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
@@ -138,9 +138,9 @@ def purge(
         reply, lambda it: _render_purge_result(where, it, f"{what} {verb}"), as_json=caller.as_json
     )
     if not (caller.as_json or is_root):
-        say(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
+        print_lines(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
         if not is_inside:
-            say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
+            print_lines(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
         raise CommandError("the purge is not complete", Exit.PROBLEMS, is_reported=True)
 

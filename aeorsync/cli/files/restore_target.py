@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
 from aeorsync.core.paths import TreePath, is_inside
@@ -91,7 +91,7 @@ class RestoreTarget:
                 failures.add_from_disk(self.folder, self.folder.check())
             except CommandError:
                 text = "The server was restored, but not this disk: run this command again."
-                say(Text(text), *undo, err=True)
+                print_lines(Text(text), *undo, err=True)
                 raise
         self.record_unusable_folder(failures)
 

@@ -23,7 +23,7 @@ from aeorsync.cli.files.restore_report import (
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, join_printable, say, say_json
+from aeorsync.cli.output.text import count, join_printable, print_lines, say_json
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
@@ -56,7 +56,7 @@ def restore_to_time(
         if as_json:
             say_json({**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()})
         else:
-            say(*_preview_lines(target, moment, plan, expected))
+            print_lines(*_preview_lines(target, moment, plan, expected))
         return
     if plan.changed and not is_agreed:
         _confirm_restore(target, moment, plan, expected)
@@ -75,8 +75,8 @@ def restore_to_time(
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         say_json({**to_json(done), **fields, **failures.as_json()})
     else:
-        say(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
-        say(*target.skipped_folder_hints("--at", exact_time(moment)))
+        print_lines(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
+        print_lines(*target.skipped_folder_hints("--at", exact_time(moment)))
     failures.raise_if_any(where)
 
 
@@ -188,7 +188,7 @@ def _confirm_restore(
     # An older node does not say whether the folder existed before that time.
     deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
     if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
-        say(*_preview_lines(target, moment, plan, expected), err=True)
+        print_lines(*_preview_lines(target, moment, plan, expected), err=True)
         confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", is_agreed=False)
 
 

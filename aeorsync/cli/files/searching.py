@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.output.text import name, say, say_json
+from aeorsync.cli.output.text import name, print_lines, say_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import printable
@@ -82,7 +82,7 @@ def search(
         say_json(to_json(found))
         return
     for match in found.items:
-        say(*_format_match(match))
+        print_lines(*_format_match(match))
     _warn_if_incomplete(found)
 
 
@@ -112,15 +112,15 @@ def _highlight_snippet(snippet: "Snippet") -> Text:
 def _warn_if_incomplete(found: "Found") -> None:
     """Report on standard error why the results may be incomplete."""
     if not found.items:
-        say(Text("nothing was found", "dim"), err=True)
+        print_lines(Text("nothing was found", "dim"), err=True)
     if found.next is not None:
-        say(
+        print_lines(
             Text("more results exist: raise --limit, or add a word to narrow the search", "dim"),
             err=True,
         )
     if found.indexed < 1:
         part = f"{found.indexed:.0%} of the files are indexed; indexing is in progress"
-        say(Text(part, "yellow"), err=True)
+        print_lines(Text(part, "yellow"), err=True)
     for node in found.unanswered:
         who = printable(node.name or str(node.node_id))
-        say(Text(f"{who} did not respond: {printable(node.reason)}", "yellow"), err=True)
+        print_lines(Text(f"{who} did not respond: {printable(node.reason)}", "yellow"), err=True)

@@ -21,7 +21,7 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import make_console, count, say, say_json, size
+from aeorsync.cli.output.text import make_console, count, print_lines, say_json, size
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
     AeorError,
@@ -83,12 +83,12 @@ class TransferReport:
         elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
             text = f"{count(len(self.transferred), 'file')} {verb}{same}, {size(self.size)}"
-            say(Text(text, "dim"), err=True)
+            print_lines(Text(text, "dim"), err=True)
         for note in self.notes:
-            say(Text(f"note: {note}", "yellow"), err=True)
+            print_lines(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
             for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
-                say(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
+                print_lines(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
             text = f"{count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
 

@@ -19,7 +19,7 @@ from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import aligned_lines, count, say, say_json
+from aeorsync.cli.output.text import aligned_lines, count, print_lines, say_json
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -65,7 +65,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     if isinstance(found, _PathStillExists) and not (target.local_change_count or failures):
         reason = found.error.told or found.error.message
         if hint:
-            say(*hint, err=True)
+            print_lines(*hint, err=True)
             raise CommandError(reason)
         history = path_command("history", where)
         raise CommandError(f"{reason}. To find an earlier state: {history}")
@@ -76,7 +76,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         here = {"changed_here": target.local_change_count}
         say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
-        say(*_format_summary(target, done, failures), *failures.lines(), *hint)
+        print_lines(*_format_summary(target, done, failures), *failures.lines(), *hint)
     failures.raise_if_any(where)
 
 
@@ -93,12 +93,12 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         return
     if deleted:
         rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]
-        say(Text(f"A restore of {display_path(where)} brings back {count(len(rows), 'path')}:"))
-        say(*aligned_lines(("DELETED", "PATH"), rows))
+        print_lines(Text(f"A restore of {display_path(where)} brings back {count(len(rows), 'path')}:"))
+        print_lines(*aligned_lines(("DELETED", "PATH"), rows))
     else:
-        say(Text(f"A restore of {display_path(where)} brings back nothing on the server."))
+        print_lines(Text(f"A restore of {display_path(where)} brings back nothing on the server."))
     if where.local is not None:
-        say(Text("It also downloads files that are missing on this disk."))
+        print_lines(Text("It also downloads files that are missing on this disk."))
 
 
 async def _find_deleted_with_path(client: BaseClient, path: str) -> list[Trashed]:

@@ -26,7 +26,7 @@ def make_console(*, err: bool = False) -> Console:
     return Console(stderr=err, highlight=False, markup=False, emoji=False)
 
 
-def say(*parts: RenderableType, err: bool = False) -> None:
+def print_lines(*parts: RenderableType, err: bool = False) -> None:
     """Print human-readable output. Lines are never truncated."""
     out = make_console(err=err)
     if out.color_system is None and all(isinstance(part, Text) for part in parts):

@@ -18,7 +18,7 @@ from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.output.text import count, print_lines, say_json
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
@@ -243,7 +243,7 @@ def _report(
     else:
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
         say_wrapped(f"{root} is private now, with {count(files, 'file')}. {verdict}")
-        say(*(Text(printable(f"  {line}"), "yellow") for line in remaining))
+        print_lines(*(Text(printable(f"  {line}"), "yellow") for line in remaining))
         command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
         text = f"{_OUT_OF_REACH} To sync it, here and on other machines:"
         say_wrapped(text, printable(shlex.join(command)))

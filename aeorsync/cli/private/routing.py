@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry
@@ -74,7 +74,7 @@ async def route(
     folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
     if not await roots.is_marker(root):
         for remark in await folder.store.server.collect_warnings(repair=True):
-            say(Text(f"note: {printable(remark)}", "yellow"), err=True)
+            print_lines(Text(f"note: {printable(remark)}", "yellow"), err=True)
     return folder
 
 

@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.output.text import print_lines, say_json
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
@@ -40,9 +40,9 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     if as_json:
         say_json({"folder": str(folder), "was_private": was_private})
     elif was_private:
-        say(Text(f"{name} may be uploaded unencrypted from now on"))
+        print_lines(Text(f"{name} may be uploaded unencrypted from now on"))
     else:
-        say(Text(f"{name} is not a private folder; nothing was changed"))
+        print_lines(Text(f"{name} is not a private folder; nothing was changed"))
 
 
 def _require_not_synced(folder: Path) -> None:

@@ -12,7 +12,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import aligned_lines, count, join_printable, say, say_json, size
+from aeorsync.cli.output.text import aligned_lines, count, join_printable, print_lines, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -40,7 +40,7 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
         say_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
     rows = [(printable(name) or Text("(not made with this key)", "yellow"),) for name in names]
-    say(*aligned_lines(("NAME",), rows))
+    print_lines(*aligned_lines(("NAME",), rows))
 
 
 def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
@@ -53,7 +53,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         say_json({"path": where.path, "encrypted": hidden})
     else:
-        say(Text(printable(hidden)))
+        print_lines(Text(printable(hidden)))
 
 
 def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
@@ -78,12 +78,12 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     say_wrapped(
         f"This passphrase opens {where.path}. It is shown only once; send it to {name} securely:"
     )
-    say(Text(f"\n    {generated}\n", "bold"))
+    print_lines(Text(f"\n    {generated}\n", "bold"))
     say_wrapped("They also need an API key. To create one for just this folder:")
     lines = [shlex.join(["aeorsync", "keys", "create", name])]
     lines += [f"    --rule {shlex.quote(rule)}" for rule in rules]
-    say(Text(""), *(Text(f"    {printable(line)} \\", "cyan") for line in lines))
-    say(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
+    print_lines(Text(""), *(Text(f"    {printable(line)} \\", "cyan") for line in lines))
+    print_lines(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
 
 
 def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
@@ -184,11 +184,11 @@ def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
         "shown only once:"
     )
     rows = [(generated, printable(name)) for name, generated in done.passphrases.items()]
-    say(Text(""), *aligned_lines(("PASSPHRASE", "NAME"), rows), Text(""))
+    print_lines(Text(""), *aligned_lines(("PASSPHRASE", "NAME"), rows), Text(""))
     say_wrapped("Machines that sync it stop with exit code 33, and keep their files. On each:")
     url = shlex.quote(f"{where.node.url}{where.path}")
     for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
-        say(Text(f"    aeorsync {printable(line)}", "cyan"))
+        print_lines(Text(f"    aeorsync {printable(line)}", "cyan"))
     say_wrapped(
         "Version history was not re-encrypted. The old key still opens the versions in the "
         "trash and in snapshots. Policies and rules for paths in the folder must be set "
@@ -200,9 +200,9 @@ def say_wrapped(text: str, command: str | None = None) -> None:
     """Print a paragraph that fits the terminal, and below it a command to copy."""
     width = min(shutil.get_terminal_size().columns, 80) - 1
     lines = textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
-    say(*map(Text, lines))
+    print_lines(*map(Text, lines))
     if command is not None:
-        say(Text(f"    {command}", "cyan"))
+        print_lines(Text(f"    {command}", "cyan"))
 
 
 def _path_to_glob(path: str) -> str:

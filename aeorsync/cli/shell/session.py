@@ -23,7 +23,7 @@ from rich.text import Text
 from aeorsync.cli.files.completing import CALLER_QUOTES_KEY, complete_path
 from aeorsync.cli.main import app
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
 
@@ -95,7 +95,7 @@ class Session:
         whole = self._qualify_command(words)
         code = _run([*whole, "--help"])
         if not whole:
-            say(Text(_HINT))
+            print_lines(Text(_HINT))
         return code
 
 
@@ -111,7 +111,7 @@ def _run(words: list[str]) -> int:
 
 
 def _refuse(text: str) -> int:
-    say(Text.assemble(("error:", "bold red"), f" {text}"), err=True)
+    print_lines(Text.assemble(("error:", "bold red"), f" {text}"), err=True)
     return Exit.USAGE
 
 

@@ -29,7 +29,7 @@ def test_control_characters_in_a_node_response_are_escaped(
 def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[str]) -> None:
     table = words.table("NAME")
     table.add_row(words.name("[red]a[/red]"))
-    words.say(words.name("[bold]b"), table)
+    words.print_lines(words.name("[bold]b"), table)
     shown = capsys.readouterr().out
     assert "[red]a[/red]" in shown
     assert "[bold]b" in shown
