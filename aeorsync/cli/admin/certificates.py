@@ -12,7 +12,7 @@ from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_no
 from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.node_call import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import aligned_lines, format_time, say_json
+from aeorsync.cli.output.text import aligned_lines, format_time, print_json
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 
@@ -56,7 +56,7 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     except AeorError as error:
         raise to_command_error(node, error) from error
     if as_json:
-        say_json({"certificate": text, "fingerprint": fingerprint(text)})
+        print_json({"certificate": text, "fingerprint": fingerprint(text)})
     else:
         typer.echo(text, nl=False)
 

@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
-from aeorsync.cli.output.text import format_time, print_lines, say_json
+from aeorsync.cli.output.text import format_time, print_lines, print_json
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import printable
 
@@ -53,7 +53,7 @@ def console(
         raise CommandError(text, Exit.NOT_FOUND) from error
     link = console_link_at(node.url, created["url"])
     if as_json:
-        say_json({**created, "url": link})
+        print_json({**created, "url": link})
         return
     print_lines(Text(link))
     if "#" in link:

@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
-from aeorsync.cli.output.text import print_lines, say_json, table
+from aeorsync.cli.output.text import print_lines, print_json, table
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import (
@@ -128,7 +128,7 @@ def login(
         _preserve_replaced_profile(name, node)
     file = Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
     if as_json:
-        say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
+        print_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
     print_lines(Text(f"logged in to {node.url} (aeorsync {version})"))
     print_lines(Text(f"the key is stored as profile {name} in {file}", "dim"))
@@ -212,7 +212,7 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
         text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"
         print_lines(Text(text, "yellow"), err=True)
     if as_json:
-        say_json({"removed": name})
+        print_json({"removed": name})
         return
     print_lines(Text(f"removed profile {name}; its key stays valid until it is revoked"))
 
@@ -239,7 +239,7 @@ async def _check_key_and_get_version(client: "BaseClient") -> str:
 def _list_logins(*, as_json: bool) -> None:
     profiles = Profiles.for_current_user().all()
     if as_json:
-        say_json({"items": [{"profile": one.name, "url": one.url} for one in profiles]})
+        print_json({"items": [{"profile": one.name, "url": one.url} for one in profiles]})
     elif not profiles:
         print_lines(Text("no logins. Store one: aeorsync login URL", "dim"))
     else:

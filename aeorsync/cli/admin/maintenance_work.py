@@ -18,7 +18,7 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import aligned_lines, count, print_lines, say_json
+from aeorsync.cli.output.text import aligned_lines, count, print_lines, print_json
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
@@ -45,7 +45,7 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
         collector = Collector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=report_progress)
     if as_json:
-        say_json({**asdict(found), "dry_run": dry_run})
+        print_json({**asdict(found), "dry_run": dry_run})
     else:
         _print_gc_result(found, dry_run=dry_run)
 
@@ -55,7 +55,7 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
         found = verify_store(repository, report_progress, repair=repair)
     if as_json:
-        say_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
+        print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
         _print_verify_result(found, repair=repair)
     if found.count:
@@ -76,7 +76,7 @@ def export(
             progress=report_progress,
         )
     if as_json:
-        say_json({**asdict(done), "file": str(file)})
+        print_json({**asdict(done), "file": str(file)})
         return
     _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
     if done.forgotten:
@@ -100,7 +100,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         done = import_archive(repository, file, system=system, progress=report_progress)
     if as_json:
         counts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
-        say_json({**counts, "conflicts": done.conflicts, "file": str(file)})
+        print_json({**counts, "conflicts": done.conflicts, "file": str(file)})
         return
     _print(f"{done.entries} entries in the file, {done.changed} of them new to this node")
     if done.conflicts:

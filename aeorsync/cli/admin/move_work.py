@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.text import Text
 
 from aeorsync.cli.admin.maintenance_work import show_progress
-from aeorsync.cli.output.text import print_lines, say_json
+from aeorsync.cli.output.text import print_lines, print_json
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
@@ -53,7 +53,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         finally:
             lock.release()
     if as_json:
-        say_json(
+        print_json(
             {
                 "from": _describe_folder(folder),
                 "to": _describe_shared_storage(storage),
@@ -96,7 +96,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
                 work.copy(_describe_shared_storage(storage), report_progress)
             work.finish(lambda: GONE.write(source, _describe_folder(folder)))
     if as_json:
-        say_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
+        print_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
         return
     print_lines(Text(f"The data is in {folder.path} now. Start the node:"))
     print_lines(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))

@@ -20,7 +20,7 @@ from aeorsync.cli.output.text import (
     format_time,
     name,
     print_lines,
-    say_json,
+    print_json,
     size,
 )
 from aeorsync.cli.partial_results import report_progress_on_error
@@ -56,7 +56,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     )
     conflicts = [one for one in found if _is_below(one.path, where)]
     if as_json:
-        say_json({"items": to_json(conflicts), "count": len(conflicts)})
+        print_json({"items": to_json(conflicts), "count": len(conflicts)})
         return
     if not conflicts:
         print_lines(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
@@ -99,7 +99,7 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
         [where], lambda client: client.conflict(where.path), PrivateCheck.MARKER
     )
     if as_json:
-        say_json(to_json(conflict))
+        print_json(to_json(conflict))
         return
     print_lines(*_render_conflict(conflict))
 
@@ -144,7 +144,7 @@ def resolve(
             {"path": one.conflict.path, "version": one.chosen.id, "kept": to_json(one.kept)}
             for one in done
         ]
-        say_json({"resolved": resolved, "errors": failed, "dry_run": dry_run})
+        print_json({"resolved": resolved, "errors": failed, "dry_run": dry_run})
     else:
         for one in done:
             print_lines(*_result_lines(node, one, dry_run=dry_run))
@@ -167,7 +167,7 @@ def keep_both(
 
     done, failed = _apply_to_conflicts(wanted, keep, are_globs=are_globs)
     if as_json:
-        say_json({"resolved": to_json(done), "errors": failed})
+        print_json({"resolved": to_json(done), "errors": failed})
     else:
         for one in done:
             if not one.copies:
@@ -218,7 +218,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
             wanted, lambda client: _undo_resolutions(client, wanted, version, undone), PrivateCheck.MARKER
         )
     if as_json:
-        say_json({"undone": to_json(done), "errors": failed})
+        print_json({"undone": to_json(done), "errors": failed})
     else:
         for one in done:
             print_lines(Text(f"{printable(one.path)} is in conflict again, as it was"))

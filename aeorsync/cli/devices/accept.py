@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import count, print_lines, say_json
+from aeorsync.cli.output.text import count, print_lines, print_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -120,7 +120,7 @@ def accept(
         fields = {"url": node.url, "path": path, "folder": str(local)}
         fields |= {"key_id": str(welcome.key_id), "label": welcome.label}
         result = {"stays": setup.stays.value, "limit": limit, "problems": setup.problems}
-        say_json({**fields, "fingerprint": redeemed.fingerprint, **result})
+        print_json({**fields, "fingerprint": redeemed.fingerprint, **result})
         return
     summary = f"{count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
     state = "The folder stays in sync"

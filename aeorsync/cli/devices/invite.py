@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import print_lines, say_json
+from aeorsync.cli.output.text import print_lines, print_json
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
@@ -118,7 +118,7 @@ def invite(
             body["user_id"] = find_user_id(target, user)
         invitation = _create_invitation(target, body)
         if caller.as_json:
-            say_json(invitation)
+            print_json(invitation)
             return
         _print_invitation(invitation)
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended

@@ -13,7 +13,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import count, join_printable, print_lines, say_json
+from aeorsync.cli.output.text import count, join_printable, print_lines, print_json
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
@@ -83,7 +83,7 @@ def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
         [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.WRITE
     )
     if caller.as_json:
-        say_json({"items": created})
+        print_json({"items": created})
     warn_if_local_copy_is_stale(wanted)
 
 
@@ -127,7 +127,7 @@ def mv(
         run_on_paths(sources, move, PrivateCheck.PARENTS, goal=to)
     warn_if_local_copy_is_stale([to, *sources])
     if caller.as_json:
-        say_json({"items": moved})
+        print_json({"items": moved})
         return
     links = sum(int(one.get("public_links", 0)) for one in moved)
     if links:
@@ -193,7 +193,7 @@ def cp(
     if done.copied:
         warn_if_local_copy_is_stale([to])
     if caller.as_json:
-        say_json({"copied": done.copied, "errors": done.errors})
+        print_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
         any_exists = run_on_paths(
             sources, lambda client: _any_exists(client, sources), PrivateCheck.PARENTS
@@ -222,7 +222,7 @@ def ln(
         [where], lambda client: client.link(where.path, target), PrivateCheck.WRITE
     )
     if caller.as_json:
-        say_json({"path": created.path, "target": target, "etag": created.etag})
+        print_json({"path": created.path, "target": target, "etag": created.etag})
     warn_if_local_copy_is_stale([where])
 
 
@@ -253,7 +253,7 @@ def rm(
             PrivateCheck.PARENTS,
         )
     if caller.as_json:
-        say_json({"deleted": deleted, "errors": failed})
+        print_json({"deleted": deleted, "errors": failed})
     warn_if_local_copy_is_stale([one for one in wanted if fork is None and one.path in deleted])
     if failed:
         text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"

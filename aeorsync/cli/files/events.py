@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
-from aeorsync.cli.output.text import format_time, join_printable, print_lines, say_json
+from aeorsync.cli.output.text import format_time, join_printable, print_lines, print_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
@@ -123,7 +123,7 @@ def _print_event(event: "Event", *, as_json: bool) -> None:
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-        say_json(to_json(event))
+        print_json(to_json(event))
         return
     print_lines(*event_lines(event))
     sys.stdout.flush()  # a pipe gets each event at once

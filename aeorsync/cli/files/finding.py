@@ -20,7 +20,7 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import format_time, print_lines, say_json
+from aeorsync.cli.output.text import format_time, print_lines, print_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
@@ -143,7 +143,7 @@ def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool)
             if as_json:
                 from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-                say_json(to_json(change))
+                print_json(to_json(change))
             elif change.entry is not None:
                 print_lines(_format_change(change, change.entry, is_new=is_ready))
             elif change.kind == "reset":

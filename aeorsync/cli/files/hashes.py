@@ -8,7 +8,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
-from aeorsync.cli.output.text import print_lines, say_json
+from aeorsync.cli.output.text import print_lines, print_json
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.redact import printable
@@ -36,7 +36,7 @@ def hash_(
     """
     found = [{"file": str(file), "blake3": _hash_file_hex(file)} for file in files]
     if as_json:
-        say_json({"items": found})
+        print_json({"items": found})
         return
     for one in found:
         print_lines(f"{one['blake3']}  {printable(one['file'])}")

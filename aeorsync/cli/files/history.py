@@ -22,7 +22,7 @@ from aeorsync.cli.output.text import (
     author_name,
     join_printable,
     print_lines,
-    say_json,
+    print_json,
     size,
 )
 from aeorsync.cli.path_arguments import resolve_path
@@ -160,7 +160,7 @@ def _show_timeline(
 
     if as_json:
         if not found.is_deleted:
-            say_json({**found.reply, "timeline": to_json(timeline)})
+            print_json({**found.reply, "timeline": to_json(timeline)})
         return
     print_lines(*timeline_lines(where, timeline, all_commands=all_commands))
     for move in found.reply.get("earlier_paths", ())[:1]:

@@ -29,7 +29,7 @@ from aeorsync.cli.output.text import (
     join_printable,
     name,
     print_lines,
-    say_json,
+    print_json,
     size,
 )
 from aeorsync.cli.path_arguments import resolve_path
@@ -219,7 +219,7 @@ def require_no_forged_entries(entries: "Sequence[Entry]") -> None:
 def print_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
     """Print entries as JSON, and whether there are more."""
     items = [entry_json(entry) for entry in entries]
-    say_json({"path": where.path, "items": items, "more": is_more})
+    print_json({"path": where.path, "items": items, "more": is_more})
 
 
 def print_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) -> None:
@@ -248,7 +248,7 @@ def tree(
 
     entries = run_on_paths([where], list_entries, PrivateCheck.MARKER)
     if caller.as_json:
-        say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
+        print_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
         print_lines(*_render_tree(where, entries))
     require_no_forged_entries(entries)
@@ -274,7 +274,7 @@ def stat(
         PrivateCheck.MARKER,
     )
     if caller.as_json:
-        say_json(entry_json(entry))
+        print_json(entry_json(entry))
         return
     fields = [
         ("path", printable(entry.path)),
@@ -316,7 +316,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-        say_json({"path": where.path, "items": to_json(found)})
+        print_json({"path": where.path, "items": to_json(found)})
         return
     deleted = [one for one in found if one.moved_to is None]
     if deleted:

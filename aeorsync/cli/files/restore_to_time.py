@@ -23,7 +23,7 @@ from aeorsync.cli.files.restore_report import (
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, join_printable, print_lines, say_json
+from aeorsync.cli.output.text import count, join_printable, print_lines, print_json
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
@@ -54,7 +54,7 @@ def restore_to_time(
     plan, expected = _with_local_changes(on_server, target)
     if is_dry:
         if as_json:
-            say_json({**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()})
+            print_json({**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()})
         else:
             print_lines(*_preview_lines(target, moment, plan, expected))
         return
@@ -73,7 +73,7 @@ def restore_to_time(
     failures.on_server |= {one.path: _STILL_DIFFERENT_REASON for one in after.changes}
     if as_json:
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
-        say_json({**to_json(done), **fields, **failures.as_json()})
+        print_json({**to_json(done), **fields, **failures.as_json()})
     else:
         print_lines(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
         print_lines(*target.skipped_folder_hints("--at", exact_time(moment)))

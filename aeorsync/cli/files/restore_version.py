@@ -8,7 +8,7 @@ from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.output.text import print_lines, say_json
+from aeorsync.cli.output.text import print_lines, print_json
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
@@ -50,7 +50,7 @@ def restore_version(
         fields = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
         private = {"private": done.private} if done.private else {}
         local_fields = {"changed_here": target.local_change_count}
-        say_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
+        print_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
         print_lines(_format_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")

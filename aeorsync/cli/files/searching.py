@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.output.text import name, print_lines, say_json
+from aeorsync.cli.output.text import name, print_lines, print_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import printable
@@ -79,7 +79,7 @@ def search(
     if caller.as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-        say_json(to_json(found))
+        print_json(to_json(found))
         return
     for match in found.items:
         print_lines(*_format_match(match))

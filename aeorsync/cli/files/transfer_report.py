@@ -21,7 +21,7 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import make_console, count, print_lines, say_json, size
+from aeorsync.cli.output.text import make_console, count, print_lines, print_json, size
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
     AeorError,
@@ -79,7 +79,7 @@ class TransferReport:
         if as_json:
             problems = [{"path": path, "error": reason} for path, reason in self.problems]
             fields = {"files": self.transferred, "skipped": self.skipped, "bytes": self.size}
-            say_json({**fields, "problems": problems})
+            print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
             text = f"{count(len(self.transferred), 'file')} {verb}{same}, {size(self.size)}"

@@ -19,7 +19,7 @@ from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import aligned_lines, count, print_lines, say_json
+from aeorsync.cli.output.text import aligned_lines, count, print_lines, print_json
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -74,7 +74,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         lists = {"paths": done.paths, "taken": done.taken}
         private = {"private": done.private} if done.private else {}
         here = {"changed_here": target.local_change_count}
-        say_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
+        print_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
     else:
         print_lines(*_format_summary(target, done, failures), *failures.lines(), *hint)
     failures.raise_if_any(where)
@@ -89,7 +89,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         PrivateCheck.WRITE,
     ) or run_on_paths([where], lambda client: _find_emptying_deletions(client, path), PrivateCheck.MARKER)
     if as_json:
-        say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
+        print_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
     if deleted:
         rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]

@@ -43,7 +43,7 @@ def author_name(username: str | None, label: str | None, key_id: str) -> str:
     return printable(f"{who} ({label})" if label and label != who else who)
 
 
-def say_json(value: Any) -> None:  # noqa: ANN401  # any JSON
+def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON
     """Print a value as one line of JSON."""
     print(json.dumps(value), flush=True)  # noqa: T201 - this line is the product
 

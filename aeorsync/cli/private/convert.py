@@ -18,7 +18,7 @@ from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, print_lines, say_json
+from aeorsync.cli.output.text import count, print_lines, print_json
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
@@ -239,7 +239,7 @@ def _report(
 ) -> None:
     root = where.path
     if as_json:
-        say_json({"path": root, "folder": str(local), "files": files, "remaining": remaining})
+        print_json({"path": root, "folder": str(local), "files": files, "remaining": remaining})
     else:
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
         say_wrapped(f"{root} is private now, with {count(files, 'file')}. {verdict}")

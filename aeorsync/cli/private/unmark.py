@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import print_lines, say_json
+from aeorsync.cli.output.text import print_lines, print_json
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
@@ -38,7 +38,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
             text = f"{name} cannot be changed ({error.strerror}), so it is still private"
             raise CommandError(text, Exit.DATA_UNUSABLE) from error
     if as_json:
-        say_json({"folder": str(folder), "was_private": was_private})
+        print_json({"folder": str(folder), "was_private": was_private})
     elif was_private:
         print_lines(Text(f"{name} may be uploaded unencrypted from now on"))
     else:

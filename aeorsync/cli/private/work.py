@@ -12,7 +12,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import aligned_lines, count, join_printable, print_lines, say_json, size
+from aeorsync.cli.output.text import aligned_lines, count, join_printable, print_lines, print_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -37,7 +37,7 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     """List the slots of a folder."""
     names = _run_on_store(where, _list_member_labels)
     if as_json:
-        say_json({"path": where.path, "items": [{"name": name} for name in names]})
+        print_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
     rows = [(printable(name) or Text("(not made with this key)", "yellow"),) for name in names]
     print_lines(*aligned_lines(("NAME",), rows))
@@ -51,7 +51,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
 
     hidden = _run_on_store(where, hide, is_root=False)
     if as_json:
-        say_json({"path": where.path, "encrypted": hidden})
+        print_json({"path": where.path, "encrypted": hidden})
     else:
         print_lines(Text(printable(hidden)))
 
@@ -73,7 +73,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     store = _path_to_glob(vault.store_path(where.path))
     rules = [f"{_path_to_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
     if as_json:
-        say_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
+        print_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
         return
     say_wrapped(
         f"This passphrase opens {where.path}. It is shown only once; send it to {name} securely:"
@@ -102,7 +102,7 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
     confirm(printable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
     _run_on_store(where, take_back)
     if as_json:
-        say_json({"path": where.path, "removed": name})
+        print_json({"path": where.path, "removed": name})
         return
     say_wrapped(
         f"The passphrase of {name} no longer opens {where.path}. They keep their copies of "
@@ -133,7 +133,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
 
     _run_on_store(where, change)
     if as_json:
-        say_json({"path": where.path, "name": name})
+        print_json({"path": where.path, "name": name})
         return
     say_wrapped(
         f'The passphrase "{name}" of {where.path} was changed. Anyone with the old one and an '
@@ -161,7 +161,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     def tell(done: renewal.RenewalResult) -> None:
         if as_json:
             facts = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
-            say_json({"path": root, **facts})
+            print_json({"path": root, **facts})
         else:
             _print_renewed(where, done)
 
