@@ -18,7 +18,7 @@ from aeorsync.cli.output.text import (
     author_name,
     count,
     format_time,
-    name,
+    styled_name,
     print_lines,
     print_json,
     size,
@@ -62,7 +62,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
         print_lines(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
     rows = [
-        (format_time(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts
+        (format_time(one.created_at), describe_conflict(one), styled_name(one.path)) for one in conflicts
     ]
     print_lines(
         *aligned_lines(("SINCE", "WHAT", "PATH"), rows),

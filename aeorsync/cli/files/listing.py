@@ -27,7 +27,7 @@ from aeorsync.cli.output.text import (
     count,
     format_time,
     join_printable,
-    name,
+    styled_name,
     print_lines,
     print_json,
     size,
@@ -320,7 +320,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         return
     deleted = [one for one in found if one.moved_to is None]
     if deleted:
-        rows = [(format_time(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
+        rows = [(format_time(one.deleted_at), size(one.size), styled_name(one.path)) for one in deleted]
         print_lines(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
@@ -366,7 +366,7 @@ def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
 
 def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
     """Return an entry's name or full path, with its link target and conflict status."""
-    shown = name(entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable)
+    shown = styled_name(entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable)
     if entry.is_folder:
         shown.append("/")
     if entry.target is not None:
@@ -379,7 +379,7 @@ def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
 
 
 def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[RenderableType]:
-    root = Tree(name(where.path, "directory"))
+    root = Tree(styled_name(where.path, "directory"))
     folders = {where.path.rstrip("/"): root}
     for entry in entries:
         above = folders.get(entry.path.rpartition("/")[0])

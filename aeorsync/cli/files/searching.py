@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.output.text import name, print_lines, print_json
+from aeorsync.cli.output.text import styled_name, print_lines, print_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import printable
@@ -89,11 +89,11 @@ def search(
 def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
     if word not in {"both", "name", "content"}:
         raise typer.BadParameter("one of both, name, content", param_hint="--kind")
-    return cast("Literal['both', 'name', 'content']", word)
+    return cast("Literal['both', 'styled_name', 'content']", word)
 
 
 def _format_match(match: "Match") -> list[Text]:
-    path = name(match.entry.path, match.entry.kind)
+    path = styled_name(match.entry.path, match.entry.kind)
     if match.found_in == "name":
         return [path]
     return [path, Text("    ").append_text(_highlight_snippet(match.snippet))]

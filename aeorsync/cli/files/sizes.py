@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import JsonResponse
-from aeorsync.cli.output.text import aligned_lines, name, size
+from aeorsync.cli.output.text import aligned_lines, styled_name, size
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
@@ -70,7 +70,7 @@ def _render_size_table(reply: JsonResponse) -> list[RenderableType]:
         (
             size(one["size"]),
             f"{one['files']:,}",
-            name(one["path"], "directory" if one["path"].endswith("/") else "file"),
+            styled_name(one["path"], "directory" if one["path"].endswith("/") else "file"),
         )
         for one in (*reply["items"], total)
     )

@@ -48,7 +48,7 @@ def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON
     print(json.dumps(value), flush=True)  # noqa: T201 - this line is the product
 
 
-def name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
+def styled_name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
     """Return a name in the colour of its kind."""
     shown = Text(printable(text), COLOURS.get(kind, ""))
     if kind == "file" and is_executable:

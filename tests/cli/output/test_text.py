@@ -12,7 +12,7 @@ from aeorsync.cli.output import text as words
 
 @pytest.mark.parametrize("text", ["\x1b[31mred", "a\nb", "\u202egnp.exe", "\x07", "\udc80"])
 def test_names_from_servers_are_shown_escaped(text: str) -> None:
-    assert words.name(text).plain.isprintable()
+    assert words.styled_name(text).plain.isprintable()
     assert words.join_printable([text, "b"]).isprintable()
 
 
@@ -28,8 +28,8 @@ def test_control_characters_in_a_node_response_are_escaped(
 
 def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[str]) -> None:
     table = words.table("NAME")
-    table.add_row(words.name("[red]a[/red]"))
-    words.print_lines(words.name("[bold]b"), table)
+    table.add_row(words.styled_name("[red]a[/red]"))
+    words.print_lines(words.styled_name("[bold]b"), table)
     shown = capsys.readouterr().out
     assert "[red]a[/red]" in shown
     assert "[bold]b" in shown
