@@ -15,7 +15,7 @@ from aeorsync.cli.output.text import (
     format_time,
     join_printable,
     skipped_private_lines,
-    table,
+    make_table,
 )
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.runtime.redact import printable
@@ -107,7 +107,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
 def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no forks", "dim")]
-    rows = table("NAME", "MADE", "FROM", "ID")
+    rows = make_table("NAME", "MADE", "FROM", "ID")
     for one in reply["items"]:
         rows.add_row(
             Text(one["name"]),

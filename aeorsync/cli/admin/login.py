@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
-from aeorsync.cli.output.text import print_lines, print_json, table
+from aeorsync.cli.output.text import print_lines, print_json, make_table
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import (
@@ -243,7 +243,7 @@ def _list_logins(*, as_json: bool) -> None:
     elif not profiles:
         print_lines(Text("no logins. Store one: aeorsync login URL", "dim"))
     else:
-        rows = table("PROFILE", "SERVER")
+        rows = make_table("PROFILE", "SERVER")
         for one in profiles:
             rows.add_row(Text(one.name, "bold"), Text(one.url))
         print_lines(rows)

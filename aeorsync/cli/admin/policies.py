@@ -13,7 +13,7 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
-from aeorsync.cli.output.text import count, format_time, table
+from aeorsync.cli.output.text import count, format_time, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 
@@ -182,7 +182,7 @@ def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
 
 
 def _policies_table(items: list[dict[str, Any]]) -> Table:
-    found = table("FOLDER", "WRITERS", "CONFLICTS", "CONSISTENCY", "COPIES", "VERSIONS")
+    found = make_table("FOLDER", "WRITERS", "CONFLICTS", "CONSISTENCY", "COPIES", "VERSIONS")
     for one in items:
         names = one["writer_names"]
         writers = "-" if names is None else ", ".join(names) or "all nodes"

@@ -16,7 +16,7 @@ from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatc
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import table
+from aeorsync.cli.output.text import make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 
@@ -193,7 +193,7 @@ def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[Renderable
 
 
 def _users_table(users: list[dict[str, Any]]) -> Table:
-    rows = table("USER", "STATE", "MAY", no_wrap={"USER"})
+    rows = make_table("USER", "STATE", "MAY", no_wrap={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")
         if one["is_duplicate"]:

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
-from aeorsync.cli.output.text import count, size, table
+from aeorsync.cli.output.text import count, size, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
@@ -175,7 +175,7 @@ def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> li
         "KEEPS": [format_stored_share(node) for node in found],
     }
     shown = {name: cells for name, cells in columns.items() if any(cells)}
-    rows = table(*shown)
+    rows = make_table(*shown)
     for cells in zip(*shown.values(), strict=True):
         rows.add_row(*cells)
     notes = [

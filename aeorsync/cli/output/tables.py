@@ -5,7 +5,7 @@ from typing import Any, Final
 from rich.console import Group
 from rich.text import Text
 
-from aeorsync.cli.output.text import count, format_time, table
+from aeorsync.cli.output.text import count, format_time, make_table
 from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -19,7 +19,7 @@ _UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 def peers_table(peers: list[dict[str, Any]]) -> Group:
     """Return a table of the peers in a reply of ``GET /sync/peers``, with notes on each below."""
-    rows = table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
+    rows = make_table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
     remarks = []
     for peer in peers:
         state = "paused" if not peer.get("enabled", True) else str(peer["state"])
@@ -46,7 +46,7 @@ def peer_name(peer: dict[str, Any]) -> str:
 
 def cycles_table(report: dict[str, Any], direction: str) -> Group:
     """Return a table of the cycles in a reply of ``POST /sync/trigger``, with failures below."""
-    rows = table(*_CYCLE_COLUMNS, no_wrap=_CYCLE_COLUMNS)
+    rows = make_table(*_CYCLE_COLUMNS, no_wrap=_CYCLE_COLUMNS)
     remarks = []
     for result in report["results"]:
         is_ok = result["ok"]

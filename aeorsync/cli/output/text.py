@@ -56,7 +56,7 @@ def styled_name(text: str, kind: str = "file", *, is_executable: bool = False) -
     return shown
 
 
-def table(*columns: str, no_wrap: Container[str] = _NO_WRAP_COLUMNS) -> Table:
+def make_table(*columns: str, no_wrap: Container[str] = _NO_WRAP_COLUMNS) -> Table:
     """Return a table that truncates nothing, so that its values can be copied.
 
     Values in the ``no_wrap`` columns stay on one line if they fit.

@@ -27,7 +27,7 @@ def test_control_characters_in_a_node_response_are_escaped(
 
 
 def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[str]) -> None:
-    table = words.table("NAME")
+    table = words.make_table("NAME")
     table.add_row(words.styled_name("[red]a[/red]"))
     words.print_lines(words.styled_name("[bold]b"), table)
     shown = capsys.readouterr().out
@@ -45,7 +45,7 @@ def test_counts_times_and_sizes_are_human_readable() -> None:
 
 
 def test_ids_are_not_wrapped_in_tables() -> None:
-    table = words.table("VERSION", "WHAT")
+    table = words.make_table("VERSION", "WHAT")
     table.add_row("29c6cb2987b01ae0-1", "w " * 40)
     out = io.StringIO()
     Console(file=out, width=50).print(table)
