@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
-from aeorsync.cli.output.text import count, size, make_table
+from aeorsync.cli.output.text import count, format_size, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
@@ -225,7 +225,7 @@ def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
         time = f", about {format_duration(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
-        yield f"fetching {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
+        yield f"fetching {count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
     if moves and moves["problem"]:
         yield moves["problem"]
 
@@ -241,7 +241,7 @@ def describe_leaving(state: JsonResponse) -> str:
     if state["problem"]:
         return f"leaving: {state['problem']}"
     if state["files"]:
-        return f"leaving: {count(state['files'], 'file')} ({size(state['bytes'])}) to hand over"
+        return f"leaving: {count(state['files'], 'file')} ({format_size(state['bytes'])}) to hand over"
     return "leaving"
 
 

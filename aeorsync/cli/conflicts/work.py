@@ -21,7 +21,7 @@ from aeorsync.cli.output.text import (
     styled_name,
     print_lines,
     print_json,
-    size,
+    format_size,
 )
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.checks import PrivateCheck
@@ -300,7 +300,7 @@ def _result_lines(node: TargetNode, done: _Resolution, *, dry_run: bool) -> Iter
 
 def _version_label(conflict: Conflict, version: ConflictVersion) -> str:
     """Return the number of a version and what distinguishes it from the others."""
-    what = "a deletion" if version.deleted else size(version.size)
+    what = "a deletion" if version.deleted else format_size(version.size)
     number = conflict.versions.index(version) + 1
     return f"version {number} ({what}, {format_time(version.updated_at)})"
 
@@ -379,7 +379,7 @@ async def _read_labeled_version(
     if version.kind != "file":
         raise CommandError(f"version {at} of {conflict.path} is a {version.kind}")
     if version.size > MAX_DIFF_BYTES:
-        raise CommandError(f"version {at} of {conflict.path} is too large: {size(version.size)}")
+        raise CommandError(f"version {at} of {conflict.path} is too large: {format_size(version.size)}")
     return shown, await client.read(conflict.path, version=version.id)
 
 
@@ -407,7 +407,7 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
 
 def format_version_line(version: ConflictVersion) -> Text:
     """Format a version's kind, size, time, author and node."""
-    what = "deleted" if version.deleted else f"{version.kind}, {size(version.size)}"
+    what = "deleted" if version.deleted else f"{version.kind}, {format_size(version.size)}"
     node = printable(version.node_name or f"node {version.node_id}")
     author = version.author
     who = "" if author is None else f" by {author_name(*astuple(author))}"

@@ -5,7 +5,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.output.text import print_lines, size
+from aeorsync.cli.output.text import print_lines, format_size
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MIB
 
@@ -24,8 +24,8 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
     if old_lines is None or new_lines is None:
         print_lines(
             Text(
-                f"{printable(path)} is not text: {size(len(old_bytes))} in {old_name},"
-                f" {size(len(new_bytes))} in {new_name}"
+                f"{printable(path)} is not text: {format_size(len(old_bytes))} in {old_name},"
+                f" {format_size(len(new_bytes))} in {new_name}"
             )
         )
     elif old_lines == new_lines:

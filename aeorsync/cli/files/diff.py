@@ -12,7 +12,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
     format_time,
     print_lines,
-    size,
+    format_size,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -74,7 +74,7 @@ def diff(
         sides = await _select_versions(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_DIFF_BYTES:
             sizes = " and ".join(
-                f"{size(one.size)} in {_describe_version(one)}" for one in sides if one
+                f"{format_size(one.size)} in {_describe_version(one)}" for one in sides if one
             )
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
         return [

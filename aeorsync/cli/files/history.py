@@ -23,7 +23,7 @@ from aeorsync.cli.output.text import (
     join_printable,
     print_lines,
     print_json,
-    size,
+    format_size,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -247,12 +247,12 @@ def _format_version_row(one: "Version", before: "Version | None") -> tuple[str |
     status += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"
     more = 0 if before is None else one.size - before.size
-    change = f"{'-' if more < 0 else '+'}{size(abs(more))}" if is_file and before else ""
+    change = f"{'-' if more < 0 else '+'}{format_size(abs(more))}" if is_file and before else ""
     author = one.author
     return (
         format_moment(one.written_at),
         Text(status, _COLOURS.get(one.end, "")),
-        size(one.size) if is_file else "",
+        format_size(one.size) if is_file else "",
         change,
         "" if author is None else author_name(author.username, author.label, author.key_id),
     )

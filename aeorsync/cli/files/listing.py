@@ -30,7 +30,7 @@ from aeorsync.cli.output.text import (
     styled_name,
     print_lines,
     print_json,
-    size,
+    format_size,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -281,7 +281,7 @@ def stat(
         ("kind", entry.kind + (", executable" if entry.executable else "")),
         ("target", printable(entry.target or "")),
         ("mode", printable(entry.mode or "")),
-        ("size", f"{size(entry.size)} ({entry.size:,})" if entry.kind == "file" else ""),
+        ("size", f"{format_size(entry.size)} ({entry.size:,})" if entry.kind == "file" else ""),
         ("type", printable(entry.content_type or "")),
         ("modified", format_time(entry.mtime)),
         ("stored", format_time(entry.updated_at)),
@@ -320,7 +320,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         return
     deleted = [one for one in found if one.moved_to is None]
     if deleted:
-        rows = [(format_time(one.deleted_at), size(one.size), styled_name(one.path)) for one in deleted]
+        rows = [(format_time(one.deleted_at), format_size(one.size), styled_name(one.path)) for one in deleted]
         print_lines(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
@@ -355,7 +355,7 @@ def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
     """Return a line for each entry, with its ``full_path`` path or only its name."""
     rows = (
         (
-            size(entry.size) if entry.kind == "file" else "-",
+            format_size(entry.size) if entry.kind == "file" else "-",
             format_time(entry.mtime or entry.updated_at),
             format_entry_name(entry, full_path=full_path),
         )
@@ -390,4 +390,4 @@ def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[Rend
     files = [entry for entry in entries if entry.kind == "file"]
     total = sum(entry.size for entry in files)
     below = count(len(entries) - len(files), "folder or link", "folders and links")
-    return root, Text(f"{count(len(files), 'file')}, {below}, {size(total)}", "dim")
+    return root, Text(f"{count(len(files), 'file')}, {below}, {format_size(total)}", "dim")

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import aligned_lines, count, size, skipped_private_lines
+from aeorsync.cli.output.text import aligned_lines, count, format_size, skipped_private_lines
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     rows = [
         (
             _CHANGE_LABELS.get(one.change, one.change),
-            "" if one.version is None else size(one.size),
+            "" if one.version is None else format_size(one.size),
             "" if one.written_at is None else format_moment(one.written_at),
             printable(one.path),
         )

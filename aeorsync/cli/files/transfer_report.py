@@ -21,7 +21,7 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import make_console, count, print_lines, print_json, size
+from aeorsync.cli.output.text import make_console, count, print_lines, print_json, format_size
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
     AeorError,
@@ -82,7 +82,7 @@ class TransferReport:
             print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
-            text = f"{count(len(self.transferred), 'file')} {verb}{same}, {size(self.size)}"
+            text = f"{count(len(self.transferred), 'file')} {verb}{same}, {format_size(self.size)}"
             print_lines(Text(text, "dim"), err=True)
         for note in self.notes:
             print_lines(Text(f"note: {note}", "yellow"), err=True)

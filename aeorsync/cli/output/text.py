@@ -95,7 +95,7 @@ def format_time(ms: int) -> str:
     return datetime.fromtimestamp(ms / 1000, UTC).astimezone().strftime("%Y-%m-%d %H:%M:%S")
 
 
-def size(count: int) -> str:
+def format_size(count: int) -> str:
     """Return a number of bytes as text."""
     return decimal(count)
 

@@ -41,7 +41,7 @@ def test_counts_times_and_sizes_are_human_readable() -> None:
     assert words.count(0, "path", "paths there") == "0 paths there"
     assert words.format_time(0) == ""
     assert len(words.format_time(1_700_000_000_000)) == 19
-    assert words.size(30_000_000) == "30.0 MB"
+    assert words.format_size(30_000_000) == "30.0 MB"
 
 
 def test_ids_are_not_wrapped_in_tables() -> None:
