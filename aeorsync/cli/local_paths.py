@@ -66,11 +66,15 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
                 raise
             raise CommandError(f"{error.message}\n{advice}", error.exit_code) from error
         if is_on_server:
-            print_lines(Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True)
+            print_lines(
+                Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True
+            )
             return None
         if not (os.isatty(0) or text.startswith(("/", "~")) or f"/{text}".rstrip("/") == path):
             notice = f"Reading {text} as {path}, since it is in a synced folder"
-            print_lines(Text(printable(f"{notice}. For the server's root, write /{text}")), err=True)
+            print_lines(
+                Text(printable(f"{notice}. For the server's root, write /{text}")), err=True
+            )
     return ServerPath(node, path, text.endswith("/"), synced.local)
 
 

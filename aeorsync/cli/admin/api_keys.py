@@ -22,7 +22,7 @@ from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
-from aeorsync.cli.output.text import print_lines, make_table
+from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock

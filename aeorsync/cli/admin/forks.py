@@ -11,11 +11,11 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
-    count,
+    format_count,
     format_time,
     join_printable,
-    skipped_private_lines,
     make_table,
+    skipped_private_lines,
 )
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.runtime.redact import printable
@@ -81,10 +81,10 @@ def changes(fork: ForkArgument, *, caller: RequestOptions) -> None:
 def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Apply a fork's changes and delete the fork. Conflicting changes are both kept."""
     done = run_with_client(caller.node, lambda client: client.promote(fork))
-    text = f"{count(done.changed, 'path')} changed"
+    text = f"{format_count(done.changed, 'path')} changed"
     if done.conflicts:
         command = node_command(caller.node, "conflicts", "list")
-        text += f", {count(done.conflicts, 'conflict')}: {command}"
+        text += f", {format_count(done.conflicts, 'conflict')}: {command}"
     if done.private:
         text += "; the fork is kept because it has changes in private folders"
     caller.show(_to_json(done), lambda _: [Text(text), *skipped_private_lines(done.private)])

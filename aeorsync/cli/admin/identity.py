@@ -20,7 +20,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import count
+from aeorsync.cli.output.text import format_count
 from aeorsync.cli.setting_option import DataFolderOption, setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.core.text import decode_text
@@ -241,7 +241,7 @@ def emergency_reset(
             is_agreed=yes,
         )
         text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
-    keys = count(revoked, "root key was", "root keys were")
+    keys = format_count(revoked, "root key was", "root keys were")
     lines = (
         Text(f"{keys} revoked. New root key, shown only this once. Keep it safe:"),
         Text(f"  {text}", "bold yellow"),

@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
-from aeorsync.cli.output.text import print_lines, print_json, make_table
+from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import (
@@ -107,7 +107,9 @@ def login(
         return
     name = _profile_name(profile)
     if cluster_ca is not None and fingerprint is not None:
-        print_lines(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
+        print_lines(
+            Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True
+        )
     given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with an invitation code, a host name is enough
         values.parse_url(given)
@@ -198,7 +200,9 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
     try:
         folders.rename_profile(folders.find_config_file(None), old.url, old.name, name)
     except StartupError as error:
-        print_lines(Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True)
+        print_lines(
+            Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True
+        )
 
 
 @commands.command("logout", epilog=LOGOUT_EPILOG)

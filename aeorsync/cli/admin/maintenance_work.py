@@ -18,7 +18,7 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import aligned_lines, count, print_lines, print_json
+from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
@@ -81,7 +81,7 @@ def export(
     _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
     if done.forgotten:
         _print(
-            f"The export omits {count(done.forgotten, 'deletion')} that this node no longer "
+            f"The export omits {format_count(done.forgotten, 'deletion')} that this node no longer "
             "records, so importing it will not delete those files. Import a full export into "
             "a new folder instead."
         )

@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.text import Text
 
 from aeorsync.cli.admin.maintenance_work import show_progress
-from aeorsync.cli.output.text import print_lines, print_json
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError

@@ -56,9 +56,9 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)[
-            "items"
-        ]
+        nodes = send_request(
+            server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S
+        )["items"]
     except (AeorError, OSError):
         return []
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)

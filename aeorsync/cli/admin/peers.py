@@ -17,7 +17,7 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
-from aeorsync.cli.output.text import count
+from aeorsync.cli.output.text import format_count
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.addresses import expand_address
@@ -206,7 +206,9 @@ def decide(
     )
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
-        text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
+        text = (
+            f"{format_count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
+        )
     caller.show(reply, lambda _: [Text(text)])
 
 

@@ -13,7 +13,7 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
-from aeorsync.cli.output.text import count, format_time, make_table
+from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 
@@ -167,7 +167,7 @@ def _render_diverged_paths(reply: JsonResponse) -> Iterable[RenderableType]:
         (format_time(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]
     ]
     lines = [Text(f"{at}  {path}{' (deleted here)' * gone}") for at, gone, path in rows]
-    return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]
+    return [*lines, Text(f"{format_count(reply['count'], 'path')} only on this node", "dim")]
 
 
 def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:

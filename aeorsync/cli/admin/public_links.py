@@ -22,7 +22,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
-from aeorsync.cli.output.text import aligned_lines, count, print_lines
+from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
@@ -202,7 +202,9 @@ def _render_link_list(reply: JsonResponse) -> list[RenderableType]:
         is_open = one["state"] == "open"
         until = _format_day(one["expires_at"]) if is_open else str(one["state"])
         used = (
-            count(one["handed_in"], "file") if one["hand_in"] else count(one["downloads"], "time")
+            format_count(one["handed_in"], "file")
+            if one["hand_in"]
+            else format_count(one["downloads"], "time")
         )
         path = f"into {one['path']}" if one["hand_in"] else str(one["path"])
         link = str(one["url"] or f"key {one['key_id']}")

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
-from aeorsync.cli.output.text import count, format_size, make_table
+from aeorsync.cli.output.text import format_count, format_size, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
@@ -225,7 +225,7 @@ def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
         time = f", about {format_duration(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
-        yield f"fetching {count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
+        yield f"fetching {format_count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
     if moves and moves["problem"]:
         yield moves["problem"]
 
@@ -234,14 +234,14 @@ def describe_leaving(state: JsonResponse) -> str:
     """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""
-        versions = count(state["deleted"], "old or deleted version")
+        versions = format_count(state["deleted"], "old or deleted version")
         return f"other nodes have all current files, but lack {versions}{reason}"
     if state["done"]:
         return "may be switched off"
     if state["problem"]:
         return f"leaving: {state['problem']}"
     if state["files"]:
-        return f"leaving: {count(state['files'], 'file')} ({format_size(state['bytes'])}) to hand over"
+        return f"leaving: {format_count(state['files'], 'file')} ({format_size(state['bytes'])}) to hand over"
     return "leaving"
 
 
@@ -266,7 +266,7 @@ def _title(reply: JsonResponse) -> str:
     )
     is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
     state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""
-    return f"{count(len(reply['nodes']), 'node')}{state}"
+    return f"{format_count(len(reply['nodes']), 'node')}{state}"
 
 
 def _command(target: TargetNode | None, *arguments: str) -> str:
@@ -292,7 +292,9 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
             f"No other node may write there. Choose a node that has the files: {command}"
         )
     if found := reply["conflict_count"]:
-        shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
+        shown = (
+            f"{found}+ conflicts" if reply["more_conflicts"] else format_count(found, "conflict")
+        )
         yield f"{shown} to resolve: {_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
         if (

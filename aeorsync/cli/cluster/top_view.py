@@ -32,7 +32,7 @@ from aeorsync.cli.conflicts.work import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
 from aeorsync.cli.output.tables import describe_peer_settings
-from aeorsync.cli.output.text import count
+from aeorsync.cli.output.text import format_count
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
@@ -252,7 +252,9 @@ class ClusterView(App[None]):
         else:
             self._error_text = ""
             number = len(found["items"])
-            text = f"{number}+ conflicts" if found.get("more") else count(number, "conflict")
+            text = (
+                f"{number}+ conflicts" if found.get("more") else format_count(number, "conflict")
+            )
             self._conflicts = text if number else ""
             self._draw_node_table(build_node_rows(status, members["items"]))
         self._draw_title()
@@ -276,7 +278,7 @@ class ClusterView(App[None]):
     def _draw_title(self) -> None:
         all_online = all(str(row.cells[1]) in {THIS_NODE, "active"} for row in self._rows)
         state = ", all online" if all_online and len(self._rows) > 1 else ""
-        parts = [f"{count(len(self._rows), 'node')}{state}"]
+        parts = [f"{format_count(len(self._rows), 'node')}{state}"]
         if self._conflicts:
             parts.append(f"{self._conflicts} to resolve: press c")
         if self._error_text:
@@ -431,7 +433,7 @@ def _describe_sync_outcome(report: JsonResponse, direction: str, who: str) -> st
     if report["skipped"]:
         return f"{who} was skipped: {printable(report['skipped'][0]['reason'])}"
     changed = sum(one.get("operations_applied") or 0 for one in report["results"])
-    return f"{direction}: {count(changed, 'change')}, {who}"
+    return f"{direction}: {format_count(changed, 'change')}, {who}"
 
 
 class ConflictList(Screen[None]):

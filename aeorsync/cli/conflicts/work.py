@@ -16,12 +16,12 @@ from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
-    count,
-    format_time,
-    styled_name,
-    print_lines,
-    print_json,
+    format_count,
     format_size,
+    format_time,
+    print_json,
+    print_lines,
+    styled_name,
 )
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.checks import PrivateCheck
@@ -62,7 +62,8 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
         print_lines(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
     rows = [
-        (format_time(one.created_at), describe_conflict(one), styled_name(one.path)) for one in conflicts
+        (format_time(one.created_at), describe_conflict(one), styled_name(one.path))
+        for one in conflicts
     ]
     print_lines(
         *aligned_lines(("SINCE", "WHAT", "PATH"), rows),
@@ -70,7 +71,9 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     )
 
 
-async def _list_readable_conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Conflict], bool]:
+async def _list_readable_conflicts(
+    client: BaseClient, where: ServerPath
+) -> tuple[list[Conflict], bool]:
     """Return the conflicts outside locked private folders, and whether any were omitted."""
     found, roots, locked_counts = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
@@ -83,7 +86,7 @@ async def _list_readable_conflicts(client: BaseClient, where: ServerPath) -> tup
     named = [root for root in locked_counts if is_inside(TreePath(root), top)]
     for root in named:
         command = node_command(where.node, "conflicts", "list", root)
-        text = f"{count(locked_counts[root], 'conflict')} in a private folder: {command}"
+        text = f"{format_count(locked_counts[root], 'conflict')} in a private folder: {command}"
         print_lines(Text(f"note: {text}", "yellow"), err=True)
     return found, bool(named)
 
@@ -109,9 +112,13 @@ def compare_versions(where: ServerPath, old: str, new: str) -> None:
 
     async def read_versions(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
         conflict = await client.conflict(where.path)
-        return [await _read_labeled_version(client, conflict, word, where) for word in (old, new)], conflict
+        return [
+            await _read_labeled_version(client, conflict, word, where) for word in (old, new)
+        ], conflict
 
-    [old_content, new_content], conflict = run_on_paths([where], read_versions, PrivateCheck.MARKER)
+    [old_content, new_content], conflict = run_on_paths(
+        [where], read_versions, PrivateCheck.MARKER
+    )
     print_diff(conflict.path, old_content, new_content)
 
 
@@ -150,7 +157,9 @@ def resolve(
             print_lines(*_result_lines(node, one, dry_run=dry_run))
         undoable = [one.conflict.path for one in done if not one.chosen.deleted]
         if undoable and not dry_run and not _opened_private_folder(wanted):
-            print_lines(Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan"))
+            print_lines(
+                Text("To undo it:"), Text(f"  {undo_resolving_command(node, undoable)}", "cyan")
+            )
         if not done and not failed:
             print_lines(Text("no conflicts there", "green"))
     _report_failures(failed)
@@ -171,7 +180,9 @@ def keep_both(
     else:
         for one in done:
             if not one.copies:
-                print_lines(Text(f"{printable(one.path)}: resolved; there was no other version to save"))
+                print_lines(
+                    Text(f"{printable(one.path)}: resolved; there was no other version to save")
+                )
             for copy in one.copies:
                 text = f"the other version is now {printable(copy.path)}"
                 print_lines(Text(f"{printable(one.path)}: {text}"))
@@ -215,7 +226,9 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
     """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
         done, failed = run_on_paths(
-            wanted, lambda client: _undo_resolutions(client, wanted, version, undone), PrivateCheck.MARKER
+            wanted,
+            lambda client: _undo_resolutions(client, wanted, version, undone),
+            PrivateCheck.MARKER,
         )
     if as_json:
         print_json({"undone": to_json(done), "errors": failed})
@@ -223,7 +236,9 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
         for one in done:
             print_lines(Text(f"{printable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
-                print_lines(Text(f"  {printable(copy.path)} is kept because it was modified", "yellow"))
+                print_lines(
+                    Text(f"  {printable(copy.path)} is kept because it was modified", "yellow")
+                )
     _report_failures(failed, "reopened")
 
 
@@ -269,7 +284,7 @@ def _report_failures(failed: _Failures, verb: str = "resolved") -> None:
         text = f"{printable(problem['path'])}: {printable(problem['error'])}"
         print_lines(Text(text, "yellow"), err=True)
     if failed:
-        raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_reported=True)
+        raise CommandError(f"{format_count(len(failed), 'conflict')} not {verb}", is_reported=True)
 
 
 def _result_lines(node: TargetNode, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:
@@ -379,7 +394,9 @@ async def _read_labeled_version(
     if version.kind != "file":
         raise CommandError(f"version {at} of {conflict.path} is a {version.kind}")
     if version.size > MAX_DIFF_BYTES:
-        raise CommandError(f"version {at} of {conflict.path} is too large: {format_size(version.size)}")
+        raise CommandError(
+            f"version {at} of {conflict.path} is too large: {format_size(version.size)}"
+        )
     return shown, await client.read(conflict.path, version=version.id)
 
 

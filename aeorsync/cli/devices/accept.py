@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import count, print_lines, print_json
+from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -76,9 +76,9 @@ def accept(
     from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING, parse_code, redeem_code  # noqa: PLC0415
     from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
+        describe_missing_service,
         require_valid_location,
         set_up_folder,
-        describe_missing_service,
     )
     from aeorsync.cli.devices.service import ServiceManager, describe_service_limits  # noqa: PLC0415
 
@@ -122,10 +122,10 @@ def accept(
         result = {"stays": setup.stays.value, "limit": limit, "problems": setup.problems}
         print_json({**fields, "fingerprint": redeemed.fingerprint, **result})
         return
-    summary = f"{count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
+    summary = f"{format_count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
     state = "The folder stays in sync"
     if setup.problems:
-        summary += f" {count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
+        summary += f" {format_count(setup.problems, 'path')} could not be synced; see aeorsync sync status."
         state = "The rest stays in sync"
     if setup.stays is ServiceManager.NO:
         print_lines(Text(f"{summary} {describe_missing_service(local)}"))

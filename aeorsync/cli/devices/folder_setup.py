@@ -22,7 +22,11 @@ from urllib.parse import urlsplit
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, confirm_merge_with_new_node
+from aeorsync.cli.devices.reinstalled import (
+    confirm_merge_with_new_node,
+    forget_old_cluster,
+    is_reinstalled,
+)
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_call import CommandError, send_request

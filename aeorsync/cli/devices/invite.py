@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import print_lines, print_json
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
@@ -103,7 +103,9 @@ def invite(
     may_start = node or parse_local(RawValue(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
     first = (
-        parse_server_path(path, caller).node if path and path.startswith(_URL_SCHEMES) else caller.node
+        parse_server_path(path, caller).node
+        if path and path.startswith(_URL_SCHEMES)
+        else caller.node
     )
     with ensure_node_running(
         first, may_start=may_start, is_named=is_named, has_service=not no_service
@@ -111,7 +113,9 @@ def invite(
         caller = RequestOptions(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
-            target, body["path"] = _resolve_invited_folder(path, caller, has_service=not no_service, may_merge=yes)
+            target, body["path"] = _resolve_invited_folder(
+                path, caller, has_service=not no_service, may_merge=yes
+            )
         if user is not None:
             from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
@@ -205,12 +209,18 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.folder_setup import configured_folders, is_actively_syncing, start_syncing  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
+        configured_folders,
+        is_actively_syncing,
+        start_syncing,
+    )
     from aeorsync.cli.devices.service import SYNC_SERVICE, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in configured_folders() if one.local == local):
         if not is_actively_syncing(folder):
-            _warn_of_service_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
+            _warn_of_service_limits(
+                local, start_syncing(folder, has_service=has_service, quiet=quiet)
+            )
         elif has_service:
             update_restart_rules(SYNC_SERVICE)
 
@@ -285,11 +295,15 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
 
 def _print_invitation(invitation: JsonResponse) -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
-    print_lines(Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold")))
+    print_lines(
+        Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold"))
+    )
     if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
-        print_lines(Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True)
+        print_lines(
+            Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True
+        )
     text = f"The code works once, until {until:%H:%M}."
     if invitation["path"] is None or not sys.stdout.isatty():
         print_lines(Text(text))

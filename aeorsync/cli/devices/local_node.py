@@ -17,7 +17,13 @@ from urllib.parse import urlsplit
 
 from rich.text import Text
 
-from aeorsync.cli.devices.service import Service, ServiceManager, service_command, install, print_service_limits
+from aeorsync.cli.devices.service import (
+    Service,
+    ServiceManager,
+    install,
+    print_service_limits,
+    service_command,
+)
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles

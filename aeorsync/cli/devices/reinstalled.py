@@ -74,4 +74,6 @@ def _records_at_folder_url(folder: SyncFolder) -> list[tuple[FolderRecord, Statu
     records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
         folder.local, folder.remote.path
     )
-    return [(record, status) for record, status in records if status.has_address(folder.remote.url)]
+    return [
+        (record, status) for record, status in records if status.has_address(folder.remote.url)
+    ]

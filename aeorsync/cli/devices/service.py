@@ -44,8 +44,12 @@ _OLD_RESTART_RULES: Final = re.compile(
 """The restart rules that versions up to 0.1.1907 wrote into units, with their comments."""
 _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 _WORD_PATTERN: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
-_ENV_PREFIX_PATTERN: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
-_PROGRAM_PATTERN: Final = re.compile(rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? ')
+_ENV_PREFIX_PATTERN: Final = (
+    rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD_PATTERN} )+'
+)
+_PROGRAM_PATTERN: Final = re.compile(
+    rf'^(?:{_ENV_PREFIX_PATTERN})?(?:{_WORD_PATTERN} -m |\S*/|"[^"]*/)aeorsync"? '
+)
 _ADDRESS_FLAGS_PATTERN: Final = re.compile(r" --tls auto| --port \d+")
 
 
@@ -118,7 +122,9 @@ def _describe_wsl_limit(manager: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
     command = (
-        ["sleep", "infinity"] if manager is ServiceManager.SYSTEMD else service_command(SYNC_SERVICE)
+        ["sleep", "infinity"]
+        if manager is ServiceManager.SYSTEMD
+        else service_command(SYNC_SERVICE)
     )
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
@@ -149,7 +155,9 @@ def read_log_tail(service: Service, manager: ServiceManager, since_ms: int) -> s
     if manager is not ServiceManager.SYSTEMD:
         return ""
     since = f"--since=@{since_ms // 1000}"
-    done = _run_program("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")
+    done = _run_program(
+        "journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat"
+    )
     return "" if done is None else printable(" ".join(done.stdout.split()))
 
 
@@ -196,7 +204,9 @@ def _write_unit(file: Path, command: str) -> bool:
     ):
         return False
     if is_new or found[1] != command:
-        _write_keeping_mode(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
+        _write_keeping_mode(
+            file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :])
+        )
     return True
 
 
@@ -205,7 +215,9 @@ def _upgrade_restart_rules(unit: str, name: str) -> str:
 
     def current_rule(old: re.Match[str]) -> str:
         key = "StartLimitIntervalSec" if "StartLimit" in old[0] else "RestartPreventExitStatus"
-        rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _read_unit_template(name), re.MULTILINE)[0]
+        rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _read_unit_template(name), re.MULTILINE)[
+            0
+        ]
         return rule
 
     return _OLD_RESTART_RULES.sub(current_rule, unit)

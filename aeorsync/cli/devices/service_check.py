@@ -12,7 +12,7 @@ from typing import Final
 from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import make_console, count
+from aeorsync.cli.output.text import format_count, make_console
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
@@ -64,7 +64,9 @@ class ServiceCheck:
                 stored = None if status is None else status.note
                 if stored is not None and progress != (now := _progress_counters(stored)):
                     progress, progress_at = now, self._clock.monotonic()
-                    left = f": {count(stored.waiting, 'path')} left" if stored.waiting else ""
+                    left = (
+                        f": {format_count(stored.waiting, 'path')} left" if stored.waiting else ""
+                    )
                     spinner.update(f"Waiting for the service to sync{left}")
                 is_absent = status is None or status.client is ClientState.NONE
                 is_stalled = self._clock.monotonic() - progress_at > _STALL_TIMEOUT_S
@@ -98,14 +100,20 @@ class ServiceCheck:
             # A client that ends with an error leaves no start time.
             is_new = find_folder_record(self._folder).read() != self._status_before
             if client is ClientState.NONE and stored.exit_code and is_new:
-                raise self._sync_failed_error(stored.reason, status.exit_code, _restart_advice(manager))
+                raise self._sync_failed_error(
+                    stored.reason, status.exit_code, _restart_advice(manager)
+                )
             return False
         if client is ClientState.NONE:
-            raise self._sync_failed_error(stored.reason, status.exit_code, _restart_advice(manager))
+            raise self._sync_failed_error(
+                stored.reason, status.exit_code, _restart_advice(manager)
+            )
         if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(stored.since, stored.started_at)
             if waited_ms >= _RETRY_GRACE_S * 1000:
-                raise self._sync_failed_error(stored.reason, status.exit_code, _waiting_advice(status, manager))
+                raise self._sync_failed_error(
+                    stored.reason, status.exit_code, _waiting_advice(status, manager)
+                )
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
             raise self._other_process_error(stored, manager)
         return client is ClientState.WATCHING
@@ -116,10 +124,14 @@ class ServiceCheck:
 
     def _other_process_error(self, stored: StatusRecord, manager: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {stored.url}"
-        return self._sync_failed_error(reason, Exit.DATA_LOCKED, _replace_process_advice(stored, manager))
+        return self._sync_failed_error(
+            reason, Exit.DATA_LOCKED, _replace_process_advice(stored, manager)
+        )
 
     def _not_started_error(self, manager: ServiceManager) -> CommandError:
-        reason = service.read_log_tail(SYNC_SERVICE, manager, self._started_at) or "it did not start"
+        reason = (
+            service.read_log_tail(SYNC_SERVICE, manager, self._started_at) or "it did not start"
+        )
         return self._sync_failed_error(reason, Exit.FAILED, _restart_advice(manager))
 
     def _stalled_error(self, status: FolderStatus | None) -> CommandError:
@@ -152,5 +164,7 @@ def _waiting_advice(status: FolderStatus, manager: ServiceManager) -> str:
             f"Its proxy and certificate variables are in {service_environment.file_path()}."
         )
     if manager is ServiceManager.CRON:
-        advice.append(f"If it still uses old settings: {_replace_process_advice(status.note, manager)}")
+        advice.append(
+            f"If it still uses old settings: {_replace_process_advice(status.note, manager)}"
+        )
     return " ".join(advice)

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count
+from aeorsync.cli.output.text import format_count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import RETRY_TIMEOUT_S, Backoff
@@ -121,7 +121,9 @@ class BatchTransfer:
             (self._scope.absolute(path), reason) for path, reason in sorted(problems.items())
         ]
 
-    async def _execute_with_retries(self, work: PassContext, execute: PlanExecutor, planner: Planner) -> set[str]:
+    async def _execute_with_retries(
+        self, work: PassContext, execute: PlanExecutor, planner: Planner
+    ) -> set[str]:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
@@ -143,7 +145,9 @@ class BatchTransfer:
                 again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
-                await asyncio.sleep(_RETRY_DELAY_S * max((tries[path] for path in left), default=0))
+                await asyncio.sleep(
+                    _RETRY_DELAY_S * max((tries[path] for path in left), default=0)
+                )
             if not left and transfers.is_idle:
                 return {path for path, attempts in tries.items() if attempts >= MAX_TRIES}
             if not left:
@@ -165,9 +169,11 @@ class BatchTransfer:
         match event:
             case Progress():
                 self._steps += 1
-                text = count(len(self._report.transferred), "file")
+                text = format_count(len(self._report.transferred), "file")
                 large = (*self._transfers.uploads, *self._transfers.downloads)
-                self._progress.update_batch(text, self._bytes_done + sum(one.bytes_done for one in large))
+                self._progress.update_batch(
+                    text, self._bytes_done + sum(one.bytes_done for one in large)
+                )
             case Uploaded(path=path, size=size) | Downloaded(path=path, size=size):
                 if path not in self._folders:
                     self._report.transferred.append(self._scope.absolute(path))
@@ -184,12 +190,16 @@ def _remote_backend(client: BaseClient, scope: RemoteScope) -> Server:
 
 
 def _planned_paths(plan: Plan) -> set[str]:
-    return {upload.path for upload in plan.uploads} | {download.path for download in plan.downloads}
+    return {upload.path for upload in plan.uploads} | {
+        download.path for download in plan.downloads
+    }
 
 
 def _planned_folders(plan: Plan) -> set[str]:
     uploads = {upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY}
-    return uploads | {download.path for download in plan.downloads if download.remote.kind == Kind.DIRECTORY}
+    return uploads | {
+        download.path for download in plan.downloads if download.remote.kind == Kind.DIRECTORY
+    }
 
 
 def _planned_bytes(plan: Plan) -> int:

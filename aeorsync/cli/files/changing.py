@@ -13,7 +13,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import count, join_printable, print_lines, print_json
+from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
@@ -131,7 +131,7 @@ def mv(
         return
     links = sum(int(one.get("public_links", 0)) for one in moved)
     if links:
-        print_lines(f"{count(links, 'public link')} updated")
+        print_lines(f"{format_count(links, 'public link')} updated")
 
 
 async def _require_replaceable_targets(client: "BaseClient", targets: Sequence[str]) -> None:
@@ -256,7 +256,7 @@ def rm(
         print_json({"deleted": deleted, "errors": failed})
     warn_if_local_copy_is_stale([one for one in wanted if fork is None and one.path in deleted])
     if failed:
-        text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"
+        text = f"{format_count(len(failed), 'path')} not deleted: {join_printable(failed)}"
         raise CommandError(text, is_reported=True)
 
 
@@ -310,6 +310,8 @@ def _suggest_replace_on_conflict(is_given: bool) -> Iterator[None]:  # noqa: FBT
         raise CommandError(f"{error_text(error)}; use --replace to overwrite it") from error
 
 
-async def _is_target_a_folder(client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
+async def _is_target_a_folder(
+    client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath
+) -> bool:
     """Whether the sources go into a folder and keep their names."""
     return len(sources) > 1 or to.is_folder or await is_folder(client, to.path)

@@ -5,7 +5,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.output.text import print_lines, format_size
+from aeorsync.cli.output.text import format_size, print_lines
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MIB
 

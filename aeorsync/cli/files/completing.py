@@ -25,7 +25,11 @@ CALLER_QUOTES_KEY: Final = "aeorsync.quotes"
 
 def is_safe_completion(text: str, context: typer.Context) -> bool:
     """Whether a text is safe to offer as a completion: one word, with no shell syntax."""
-    return text.isprintable() if CALLER_QUOTES_KEY in context.meta else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
+    return (
+        text.isprintable()
+        if CALLER_QUOTES_KEY in context.meta
+        else bool(_SHELL_SAFE_PATTERN.fullmatch(text))
+    )
 
 
 def server_from_context(context: typer.Context) -> TargetNode:
@@ -58,7 +62,9 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
     node = server_from_context(context)
-    async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S) as client:
+    async with TreeCalls(
+        connect(node.url, node.key, node.cluster_ca), _COMPLETION_TIMEOUT_S
+    ) as client:
         found: list[str] = []
         if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(
             folder, is_folder=True

@@ -10,9 +10,9 @@ from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
+    format_size,
     format_time,
     print_lines,
-    format_size,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck

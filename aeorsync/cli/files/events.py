@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
-from aeorsync.cli.output.text import format_time, join_printable, print_lines, print_json
+from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit

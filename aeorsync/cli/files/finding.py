@@ -11,16 +11,16 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
-    format_entry_name,
     first_entries,
+    format_entry_name,
     parse_sort_field,
-    require_no_forged_entries,
     print_entries,
     print_entries_json,
+    require_no_forged_entries,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import format_time, print_lines, print_json
+from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
@@ -42,7 +42,11 @@ aeorsync find /docs --type 'text/*' --older 2026-01-01 --json
 
 aeorsync find /inbox --type file --watch
 """
-_CHANGE_SYMBOLS: Final = {"enter": ("+", "green"), "update": ("~", "yellow"), "leave": ("-", "red")}
+_CHANGE_SYMBOLS: Final = {
+    "enter": ("+", "green"),
+    "update": ("~", "yellow"),
+    "leave": ("-", "red"),
+}
 
 commands = Commands()
 
@@ -147,7 +151,9 @@ def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool)
             elif change.entry is not None:
                 print_lines(_format_change(change, change.entry, is_new=is_ready))
             elif change.kind == "reset":
-                print_lines(Text("the server cannot report the missed changes; listing again:", "dim"))
+                print_lines(
+                    Text("the server cannot report the missed changes; listing again:", "dim")
+                )
             is_ready = change.kind == "ready" or (is_ready and change.kind != "reset")
             sys.stdout.flush()  # a pipe gets each line at once
 

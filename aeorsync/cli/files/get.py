@@ -150,7 +150,9 @@ class _Downloader:
 
             def make_plan(only: Collection[str] | None) -> Plan:
                 found = target_folder.plan(only)
-                self._progress.add_to_total(0 if only else sum(target_folder.separate_downloads.values()))
+                self._progress.add_to_total(
+                    0 if only else sum(target_folder.separate_downloads.values())
+                )
                 return found
 
             batch = BatchTransfer(client, root, scope, self._report, self._progress)
@@ -160,7 +162,20 @@ class _Downloader:
                 path = scope.absolute(inside)
                 location, version = sources.get(path, (path, self._source.version))
                 state = replace(self._source, version=version)
-                jobs.append((path, partial(self._download_file_in_folder, client, root, location, state, inside, to)))
+                jobs.append(
+                    (
+                        path,
+                        partial(
+                            self._download_file_in_folder,
+                            client,
+                            root,
+                            location,
+                            state,
+                            inside,
+                            to,
+                        ),
+                    )
+                )
             await run_jobs(jobs, self._report, raise_errors=False)
 
     def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
@@ -215,7 +230,9 @@ class _Downloader:
             location = Path(f"/proc/self/fd/{folder.handle}", name(inside))
             await self._download_file(client, path, state, location, to / inside)
 
-    async def _download_named_file(self, client: BaseClient, state: ReadSource, entry: Entry, to: Path) -> None:
+    async def _download_named_file(
+        self, client: BaseClient, state: ReadSource, entry: Entry, to: Path
+    ) -> None:
         """Fetch one file that the user named."""
         if await bridge.run(_has_same_content, to, entry):
             self._report.skipped += 1
@@ -229,7 +246,9 @@ class _Downloader:
         """Download one file to ``to``. Messages refer to that path as ``shown``."""
         on_progress = self._progress.told(path)
         try:
-            got = await client.get(path, to, overwrite=self._force, progress=on_progress, **asdict(state))
+            got = await client.get(
+                path, to, overwrite=self._force, progress=on_progress, **asdict(state)
+            )
         except ConflictError as error:
             hint = "" if self._force else " (--force replaces files)"
             raise ConflictError(f"{shown} exists; it was left alone{hint}") from error

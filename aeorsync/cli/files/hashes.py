@@ -8,7 +8,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
-from aeorsync.cli.output.text import print_lines, print_json
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.redact import printable

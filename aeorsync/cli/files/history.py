@@ -20,10 +20,10 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, print_response
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
-    join_printable,
-    print_lines,
-    print_json,
     format_size,
+    join_printable,
+    print_json,
+    print_lines,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -91,7 +91,9 @@ def history(
     try:
         with hint_if_not_synced_yet(where):
             found = run_on_paths(
-                [where], lambda client: _read_history_and_timeline(client, where, limit, before_ms), PrivateCheck.MARKER
+                [where],
+                lambda client: _read_history_and_timeline(client, where, limit, before_ms),
+                PrivateCheck.MARKER,
             )
     except CommandError as error:
         if error.exit_code == Exit.NOT_FOUND and (hint := _explain_no_versions(where)):
@@ -110,7 +112,9 @@ def history(
         reason = found.no_timeline_reason or f"{where.path} is a file"
         raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
     print_response(
-        found.reply, lambda it: history_lines(it, limit or _DEFAULT_VERSION_LIMIT), as_json=caller.as_json
+        found.reply,
+        lambda it: history_lines(it, limit or _DEFAULT_VERSION_LIMIT),
+        as_json=caller.as_json,
     )
     if found.no_timeline_reason:
         print_lines(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
@@ -129,7 +133,9 @@ async def _read_history_and_timeline(
     client: "BaseClient", where: ServerPath, limit: int | None, before_ms: int | None
 ) -> _PathHistory:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
-    read_timeline = partial(client.timeline, where.path, limit or _DEFAULT_TIMELINE_LIMIT, before=before_ms)
+    read_timeline = partial(
+        client.timeline, where.path, limit or _DEFAULT_TIMELINE_LIMIT, before=before_ms
+    )
     try:
         reply = await _fetch_history(client, where, limit or _DEFAULT_VERSION_LIMIT)
     except NotFoundError as unknown:

@@ -24,13 +24,13 @@ from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
     aligned_lines,
-    count,
+    format_count,
+    format_size,
     format_time,
     join_printable,
-    styled_name,
-    print_lines,
     print_json,
-    format_size,
+    print_lines,
+    styled_name,
 )
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -196,7 +196,11 @@ def _require_complete_listing(past: "ListingAtTime") -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:
-        more = f" and {len(unknown) - _MAX_NAMED_PATHS:,} more" if len(unknown) > _MAX_NAMED_PATHS else ""
+        more = (
+            f" and {len(unknown) - _MAX_NAMED_PATHS:,} more"
+            if len(unknown) > _MAX_NAMED_PATHS
+            else ""
+        )
         names = join_printable(unknown[:_MAX_NAMED_PATHS]) + more
         problems.append(f"not listed, because no version of that time is kept: {names}")
     if past.private:
@@ -320,7 +324,10 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         return
     deleted = [one for one in found if one.moved_to is None]
     if deleted:
-        rows = [(format_time(one.deleted_at), format_size(one.size), styled_name(one.path)) for one in deleted]
+        rows = [
+            (format_time(one.deleted_at), format_size(one.size), styled_name(one.path))
+            for one in deleted
+        ]
         print_lines(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
@@ -328,7 +335,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
     else:
         print_lines(Text("nothing was deleted here", "dim"))
     if moved := len(found) - len(deleted):
-        omitted = count(moved, "moved path")
+        omitted = format_count(moved, "moved path")
         print_lines(Text(f"Not listed: {omitted}. Find one: aeorsync history OLD_PATH", "dim"))
 
 
@@ -366,7 +373,9 @@ def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
 
 def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
     """Return an entry's name or full path, with its link target and conflict status."""
-    shown = styled_name(entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable)
+    shown = styled_name(
+        entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable
+    )
     if entry.is_folder:
         shown.append("/")
     if entry.target is not None:
@@ -389,5 +398,5 @@ def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[Rend
                 folders[entry.path] = branch
     files = [entry for entry in entries if entry.kind == "file"]
     total = sum(entry.size for entry in files)
-    below = count(len(entries) - len(files), "folder or link", "folders and links")
-    return root, Text(f"{count(len(files), 'file')}, {below}, {format_size(total)}", "dim")
+    below = format_count(len(entries) - len(files), "folder or link", "folders and links")
+    return root, Text(f"{format_count(len(files), 'file')}, {below}, {format_size(total)}", "dim")

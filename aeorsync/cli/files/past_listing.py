@@ -66,7 +66,9 @@ async def list_at_time(
             found.pop(changed, None)
         elif changed != path:
             found[changed] = (
-                await _entry_from_change(client, change) if is_listed(changed) else Entry(path=changed)
+                await _entry_from_change(client, change)
+                if is_listed(changed)
+                else Entry(path=changed)
             )
     doubtful = implied if recursive else implied & _changed_children(then)
     found = {at: one for at, one in found.items() if at not in doubtful or one.created_at}

@@ -16,10 +16,10 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, s
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
-    make_console,
-    count,
+    format_count,
     format_time,
     join_printable,
+    make_console,
     print_lines,
 )
 from aeorsync.cli.path_arguments import resolve_path
@@ -53,7 +53,9 @@ _MAX_POLLS: Final = 60
 _POLL_INTERVAL_S: Final = 1.0
 _MAX_NAMES_SHOWN: Final = 5
 _WIDTH: Final = 80
-_SYNCED_FOLDERS_NOTICE: Final = "Synced folders delete their copies at their next sync, on every computer."
+_SYNCED_FOLDERS_NOTICE: Final = (
+    "Synced folders delete their copies at their next sync, on every computer."
+)
 _COPIES_REMAIN_NOTICE: Final = (
     "Exports, backups, downloads, edited copies and copies under other names are not "
     "removed. If a password leaked, change it first."
@@ -66,8 +68,12 @@ _OLD_COPIES_NOTICE: Final = (
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
-_PRIVATE_COPIES_NOTICE: Final = "Nodes cannot identify copies of private files, or their earlier paths."
-_NODE_TOO_OLD_ERROR: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
+_PRIVATE_COPIES_NOTICE: Final = (
+    "Nodes cannot identify copies of private files, or their earlier paths."
+)
+_NODE_TOO_OLD_ERROR: Final = (
+    "{} is too old to purge only old versions: upgrade it. Nothing was removed"
+)
 
 commands = Commands()
 
@@ -111,7 +117,10 @@ def purge(
     if not caller.as_json:
         print_lines(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
-            print_lines(Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))), err=True)
+            print_lines(
+                Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))),
+                err=True,
+            )
         else:
             print_lines(*_describe_consequences(where, found, old_versions=old_versions), err=True)
             print_lines(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
@@ -119,12 +128,18 @@ def purge(
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
-        run_on_paths([where], lambda client: _delete_in_private_folder(client, where.path), PrivateCheck.PARENTS)
+        run_on_paths(
+            [where],
+            lambda client: _delete_in_private_folder(client, where.path),
+            PrivateCheck.PARENTS,
+        )
         before, found = found, preview_purge(where, stored_path)
         if not yes and any(found[field] > before[field] for field in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
-    done = start_purge(where.node, stored_path, None if yes else found["seen"], old_versions=old_versions)
+    done = start_purge(
+        where.node, stored_path, None if yes else found["seen"], old_versions=old_versions
+    )
     if is_root:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
 
@@ -138,7 +153,9 @@ def purge(
         reply, lambda it: _render_purge_result(where, it, f"{what} {verb}"), as_json=caller.as_json
     )
     if not (caller.as_json or is_root):
-        print_lines(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
+        print_lines(
+            Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True
+        )
         if not is_inside:
             print_lines(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
@@ -206,15 +223,25 @@ def _was_private_root(where: ServerPath) -> bool:
     )
 
 
-def preview_purge(where: ServerPath, stored_path: str, *, old_versions: bool = False) -> JsonResponse:
+def preview_purge(
+    where: ServerPath, stored_path: str, *, old_versions: bool = False
+) -> JsonResponse:
     """Return a preview of what a purge would remove."""
-    request = {"path": stored_path, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
+    request = {
+        "path": stored_path,
+        "dry_run": True,
+        **_old_versions_field(old_versions=old_versions),
+    }
     try:
-        found = send_request(where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
+        found = send_request(
+            where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S
+        )
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
             raise CommandError(_NODE_TOO_OLD_ERROR.format(where.node.url)) from error
-        raise CommandError(error.message.replace(stored_path, where.path), error.exit_code) from error
+        raise CommandError(
+            error.message.replace(stored_path, where.path), error.exit_code
+        ) from error
     return {**found, "path": where.path}
 
 
@@ -239,18 +266,22 @@ async def _delete_in_private_folder(client: "BaseClient", path: str) -> None:
 
 def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
     """Describe how much a purge removes."""
-    files, contents = count(found["files"], "file"), found["contents"]
-    what = f"{files} with {count(contents, 'content')}"
+    files, contents = format_count(found["files"], "file"), found["contents"]
+    what = f"{files} with {format_count(contents, 'content')}"
     if old_versions:
-        what = f"{count(contents, 'old or deleted version')} of {files}"
+        what = f"{format_count(contents, 'old or deleted version')} of {files}"
     names = found["snapshots"]
     also = (
-        f", also in {count(len(names), 'snapshot')}: {_format_first_names(names)}" if names else ""
+        f", also in {format_count(len(names), 'snapshot')}: {_format_first_names(names)}"
+        if names
+        else ""
     )
     return Text(f"{printable(str(found['path']))}: {what}{also}")
 
 
-def _describe_consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
+def _describe_consequences(
+    where: ServerPath, found: JsonResponse, *, old_versions: bool
+) -> Iterable[Text]:
     """Describe what happens to copies outside the nodes."""
     if old_versions:
         if found["snapshots"]:
@@ -264,7 +295,9 @@ def _describe_consequences(where: ServerPath, found: JsonResponse, *, old_versio
     yield Text(_COPIES_REMAIN_NOTICE)
 
 
-def _describe_remaining_copies(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
+def _describe_remaining_copies(
+    where: ServerPath, found: JsonResponse, *, is_private: bool
+) -> Iterable[Text]:
     """Describe what remains on the nodes under other paths."""
     if is_private:
         yield Text(_PRIVATE_COPIES_NOTICE)
@@ -302,7 +335,9 @@ def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
 
 
 def _fetch_purge_status(node: TargetNode, name: str) -> JsonResponse:
-    return next(one for one in send_request(node, "GET", PURGES_ROUTE)["items"] if one["id"] == name)
+    return next(
+        one for one in send_request(node, "GET", PURGES_ROUTE)["items"] if one["id"] == name
+    )
 
 
 def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
@@ -361,7 +396,7 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
         if one.get("old_versions"):
             drawn += _wrap_indented("only its old versions", "dim")
         elif one["entries"]:
-            entries = count(one["entries"], "entry", "entries")
+            entries = format_count(one["entries"], "entry", "entries")
             drawn += _wrap_indented(
                 f"{entries} there again, perhaps with the same content", "yellow"
             )

@@ -42,8 +42,12 @@ from aeorsync.runtime import bridge
 __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
-_REMOTE_PRIVATE_REASON: Final = "it is a private folder on the server; upload to it with a separate put"
-_HIDDEN_PRIVATE_REASON: Final = "it is or was a private folder on the server; upload to it with a separate put"
+_REMOTE_PRIVATE_REASON: Final = (
+    "it is a private folder on the server; upload to it with a separate put"
+)
+_HIDDEN_PRIVATE_REASON: Final = (
+    "it is or was a private folder on the server; upload to it with a separate put"
+)
 _LOCAL_PRIVATE_REASON: Final = "it is private here, so it was not uploaded unencrypted"
 _MAX_SINGLE_LOOKUPS: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
@@ -85,7 +89,9 @@ def put(  # one parameter per flag
 class _Uploader:
     """Carries out one ``aeorsync put``."""
 
-    def __init__(self, options: WriteOptions, report: TransferReport, progress: ProgressBar) -> None:
+    def __init__(
+        self, options: WriteOptions, report: TransferReport, progress: ProgressBar
+    ) -> None:
         self._options = options
         self._report = report
         self._progress = progress
@@ -111,7 +117,9 @@ class _Uploader:
             if is_into and not private and await PrivateRootFinder(client).is_root(target):
                 raise ConflictError(f"{target}: {_REMOTE_PRIVATE_REASON}")
             await run_jobs(
-                [self._make_upload_job(client, sources[0], target)], self._report, raise_errors=True
+                [self._make_upload_job(client, sources[0], target)],
+                self._report,
+                raise_errors=True,
             )
 
     async def _remote_kind(self, client: BaseClient, path: str) -> str | None:
@@ -136,7 +144,9 @@ class _Uploader:
         is_private = private_folder_test()
         for source in sources:
             if not as_private(client) and private_folder_of(source, is_private):
-                self._report.problems.append((_destination_path(path, source), _LOCAL_PRIVATE_REASON))
+                self._report.problems.append(
+                    (_destination_path(path, source), _LOCAL_PRIVATE_REASON)
+                )
                 continue
             # A symlink that the user names is followed; symlinks in a folder are stored as such.
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
@@ -145,7 +155,9 @@ class _Uploader:
             elif not as_private(client) and await PrivateRootFinder(client).is_root(
                 _destination_path(path, source)
             ):
-                self._report.problems.append((_destination_path(path, source), _REMOTE_PRIVATE_REASON))
+                self._report.problems.append(
+                    (_destination_path(path, source), _REMOTE_PRIVATE_REASON)
+                )
             elif source != _STDIN and source.is_dir():
                 target = _destination_path(path, source)
                 if not as_private(client) and target in await unshown_roots(client, path):
@@ -213,12 +225,18 @@ class _Uploader:
             for root in await unshown_roots(client, absolute("")):
                 contents.skip_path(contents.scope.relative(root) or "", _HIDDEN_PRIVATE_REASON)
 
-    async def _find_existing_paths(self, client: BaseClient, contents: SourceFolder) -> Container[str]:
+    async def _find_existing_paths(
+        self, client: BaseClient, contents: SourceFolder
+    ) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
         if len(contents.uploads) > _MAX_SINGLE_LOOKUPS:
             return await list_remote_folder(client, contents.scope)
         absolute = contents.scope.absolute
-        return {upload.path for upload in contents.uploads if await client.exists(absolute(upload.path))}
+        return {
+            upload.path
+            for upload in contents.uploads
+            if await client.exists(absolute(upload.path))
+        }
 
     # One file
 

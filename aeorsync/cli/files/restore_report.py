@@ -12,7 +12,12 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import aligned_lines, count, format_size, skipped_private_lines
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    format_count,
+    format_size,
+    skipped_private_lines,
+)
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -72,7 +77,9 @@ class RestoreFailures:
             for path, reason in sorted(reasons.items()):
                 groups.setdefault(reason, []).append(path)
             for reason, paths in groups.items():
-                heading = f"{count(len(paths), 'path')} {verb}{location}: {printable(reason)}"
+                heading = (
+                    f"{format_count(len(paths), 'path')} {verb}{location}: {printable(reason)}"
+                )
                 yield Text(heading, "yellow")
                 yield from (Text(f"    {printable(path)}") for path in paths)
         yield from skipped_private_lines(self.private)
@@ -92,7 +99,9 @@ class RestoreFailures:
     def raise_if_any(self, where: ServerPath) -> None:
         """Raise `CommandError` if anything was not restored; it has been listed."""
         if self:
-            paths = count(len(self.on_server) + len(self.on_disk) + len(self.private), "path")
+            paths = format_count(
+                len(self.on_server) + len(self.on_disk) + len(self.private), "path"
+            )
             text = f"the restore of {display_path(where)} is incomplete: {paths} not restored"
             raise CommandError(text, is_reported=True)
 
@@ -115,7 +124,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     kinds = Counter(_CHANGE_LABELS.get(one.change, one.change) for one in plan.changes)
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
     of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
-    paths, at = count(plan.changed, "path"), format_moment(moment)
+    paths, at = format_count(plan.changed, "path"), format_moment(moment)
     yield Text(f"Restoring {display_path(where)} to {at} changes {paths}: {of}{sums}")
     rows = [
         (
@@ -128,7 +137,10 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     ]
     yield from aligned_lines(("WILL BE", "SIZE", "WRITTEN", "PATH"), rows)
     if plan.changed > _MAX_CHANGES_SHOWN:
-        yield Text(f"... and {plan.changed - _MAX_CHANGES_SHOWN:,} more; --dry-run --json lists all", "dim")
+        yield Text(
+            f"... and {plan.changed - _MAX_CHANGES_SHOWN:,} more; --dry-run --json lists all",
+            "dim",
+        )
     if not plan.content_checked:
         yield Text("The node is too old to check whether it still has their content.", "yellow")
 

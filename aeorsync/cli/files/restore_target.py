@@ -116,12 +116,16 @@ class RestoreTarget:
         """Yield how to restore the synced folders on this disk that the command has left out."""
         for inner in () if self.folder is None else self.folder.inner_folders():
             command = path_command("restore", replace(self.where, local=inner), *options)
-            yield from suggestion_lines("a folder in it is synced separately; to restore it", command)
+            yield from suggestion_lines(
+                "a folder in it is synced separately; to restore it", command
+            )
         if self.where.local is None and self._synced is not None:
             command = path_command(
                 "restore", replace(self.where, local=self._synced.path), *options
             )
-            yield from suggestion_lines("only the server was restored; to restore this disk", command)
+            yield from suggestion_lines(
+                "only the server was restored; to restore this disk", command
+            )
 
     def _count_local_changes(self, outcome: "Outcome") -> None:
         self.local_change_count += outcome.downloaded + outcome.deleted_local

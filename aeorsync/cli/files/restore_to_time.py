@@ -16,14 +16,14 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
     NO_VERSION_REASON,
     RestoreFailures,
-    suggestion_lines,
     display_path,
     preview_lines,
+    suggestion_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, join_printable, print_lines, print_json
+from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
@@ -35,9 +35,13 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
-_STILL_DIFFERENT_REASON: Final = "it was changed again during the restore, or another file is in its way"
+_STILL_DIFFERENT_REASON: Final = (
+    "it was changed again during the restore, or another file is in its way"
+)
 _BLOCKED_REASON: Final = "a directory is in its place, and has entries that cannot be deleted"
-_NO_VERSIONS_REASON: Final = "it was changed here, and the server would not keep that change as a version"
+_NO_VERSIONS_REASON: Final = (
+    "it was changed here, and the server would not keep that change as a version"
+)
 
 
 def restore_to_time(
@@ -54,7 +58,9 @@ def restore_to_time(
     plan, expected = _with_local_changes(on_server, target)
     if is_dry:
         if as_json:
-            print_json({**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()})
+            print_json(
+                {**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()}
+            )
         else:
             print_lines(*_preview_lines(target, moment, plan, expected))
         return
@@ -65,7 +71,9 @@ def restore_to_time(
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
             done, after = run_on_paths(
-                [where], lambda client: _restore_on_server(client, where.path, moment), PrivateCheck.MARKER
+                [where],
+                lambda client: _restore_on_server(client, where.path, moment),
+                PrivateCheck.MARKER,
             )
         failures = _collect_failures(after)
         undo = _undo_lines(where, done)
@@ -118,7 +126,9 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
     return plan
 
 
-async def _restore_on_server(client: BaseClient, path: str, moment: int) -> tuple[Restored, Restored]:
+async def _restore_on_server(
+    client: BaseClient, path: str, moment: int
+) -> tuple[Restored, Restored]:
     """Restore on the server; return its reply, and what differs from that time afterwards."""
     plan = await _fetch_differences(client, path, moment)
     if not plan.changed:
@@ -127,7 +137,9 @@ async def _restore_on_server(client: BaseClient, path: str, moment: int) -> tupl
 
 
 def _collect_failures(plan: Restored) -> RestoreFailures:
-    reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(plan.blocked, _BLOCKED_REASON)
+    reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(
+        plan.blocked, _BLOCKED_REASON
+    )
     return RestoreFailures(reasons, private=plan.private)
 
 
@@ -151,13 +163,18 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         del local_changes[copy]
         local_changes.setdefault(target.before.copies[copy], "older")
     for path in local_changes.keys() - changes.keys() - failures.on_server.keys():
-        changes[path] = MomentChange(path=path, change=local_changes[path] if folder.has(path) else "back")
+        changes[path] = MomentChange(
+            path=path, change=local_changes[path] if folder.has(path) else "back"
+        )
     for path, one in changes.items():
         if options.direction is Direction.PUSH:
             unrestorable[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.has(path):
             unrestorable[path] = "this folder does not delete local files"
-    failures.add_from_disk(folder, unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NO_VERSION_REASON))
+    failures.add_from_disk(
+        folder,
+        unrestorable | dict.fromkeys(local_changes.keys() & plan.unknown, NO_VERSION_REASON),
+    )
     listed = [changes[path] for path in sorted(changes, key=lambda path: path.split("/"))]
     return replace(plan, changed=len(listed), changes=listed), failures
 
@@ -174,7 +191,9 @@ def _preview_lines(
         text = f"Old versions are not kept in {folders}: changes there are final."
         yield Text(text, "yellow")
     if unsaved := len(target.local_changes_in(["/"]) - target.local_changes_in(plan.unversioned)):
-        yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")
+        yield Text(
+            f"Uploaded first, so that nothing is lost: {format_count(unsaved, 'local change')}"
+        )
     yield from expected.lines("cannot be restored")
 
 
@@ -197,7 +216,7 @@ def _format_summary(
 ) -> Text:
     where = target.where
     name, at = display_path(where), format_moment(moment)
-    changed = f"{count(done.changed, 'path')} changed"
+    changed = f"{format_count(done.changed, 'path')} changed"
     if target.folder is not None:
         changed += f" on the server, {target.local_change_count:,} on this disk"
     if failures:

@@ -6,9 +6,9 @@ from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
+from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.output.text import print_lines, print_json
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command

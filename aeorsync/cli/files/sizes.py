@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import JsonResponse
-from aeorsync.cli.output.text import aligned_lines, styled_name, format_size
+from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths

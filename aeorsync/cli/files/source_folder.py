@@ -26,7 +26,11 @@ class SourceFolder:
     """
 
     def __init__(
-        self, folder: Path, path: str, options: WriteOptions, only_names: Sequence[str] | None = None
+        self,
+        folder: Path,
+        path: str,
+        options: WriteOptions,
+        only_names: Sequence[str] | None = None,
     ) -> None:
         """Scan the folder, or only the entries in ``only_names``. Symlinks are not followed."""
         self.folder = folder
@@ -47,7 +51,9 @@ class SourceFolder:
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
-        uploads = self.uploads if only is None else [one for one in self._scan() if one.path in only]
+        uploads = (
+            self.uploads if only is None else [one for one in self._scan() if one.path in only]
+        )
         plan = Plan()
         for upload in uploads:
             if upload.path not in self.existing_paths:
@@ -77,7 +83,11 @@ class SourceFolder:
         problem = names.path_error(self.scope.absolute(path)[1:])
         try:
             fingerprint = Fingerprint.from_stat(local_path.lstat())
-            target = str(local_path.readlink()) if fingerprint and fingerprint.kind is Kind.SYMLINK else ""
+            target = (
+                str(local_path.readlink())
+                if fingerprint and fingerprint.kind is Kind.SYMLINK
+                else ""
+            )
         except FileNotFoundError:
             return  # It was deleted meanwhile.
         except OSError as error:

@@ -79,7 +79,10 @@ class TargetFolder:
             for path, remote in found.items()
             if (problem := _unsafe_path_reason(path, remote))
         }
-        self._remote_entries = {**_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()), **found}
+        self._remote_entries = {
+            **_ancestor_folder_states(found.keys() - self._unsafe_paths.keys()),
+            **found,
+        }
         self._report = report
         self._force = force
         self._skipped_paths: set[str] = set()
@@ -107,13 +110,17 @@ class TargetFolder:
                 if download is None:
                     continue
                 # Without its version, neither its chunks nor its mode are known yet.
-                if remote.kind == Kind.FILE and (remote.size > MAX_BATCHED_FILE_BYTES or not remote.version):
+                if remote.kind == Kind.FILE and (
+                    remote.size > MAX_BATCHED_FILE_BYTES or not remote.version
+                ):
                     self.separate_downloads[path] = remote.size
                 else:
                     plan.downloads.append(download)
         return plan
 
-    def _plan_download(self, parents: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
+    def _plan_download(
+        self, parents: ParentDirectoryCache, path: str, remote: RemoteState
+    ) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
         if path in self._unsafe_paths:
             self._skip_with_problem(path, f"{self._unsafe_paths[path]} It stays on the server.")
@@ -123,7 +130,9 @@ class TargetFolder:
         if seen is None:
             return Download(path, remote, None, None)
         fingerprint = Fingerprint.from_stat(seen)
-        if fingerprint is not None and _matches_remote(parents.open_parent(path), name, fingerprint, remote):
+        if fingerprint is not None and _matches_remote(
+            parents.open_parent(path), name, fingerprint, remote
+        ):
             self._report.skipped += fingerprint.kind is not Kind.DIRECTORY
             return None
         obstacle = self._reason_not_to_replace(fingerprint, remote)
@@ -132,7 +141,9 @@ class TargetFolder:
             return None
         return Download(path, remote, fingerprint, None)
 
-    def _reason_not_to_replace(self, fingerprint: Fingerprint | None, remote: RemoteState) -> str | None:
+    def _reason_not_to_replace(
+        self, fingerprint: Fingerprint | None, remote: RemoteState
+    ) -> str | None:
         """Return why the local entry is not replaced; None when it may be."""
         if fingerprint is None:
             return "a special file is here; it was left alone"
@@ -168,7 +179,9 @@ class TargetFolder:
                 fcntl.flock(top.handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError:
                 return
-        folders = {path for path, remote in self._remote_entries.items() if remote.kind == Kind.DIRECTORY}
+        folders = {
+            path for path, remote in self._remote_entries.items() if remote.kind == Kind.DIRECTORY
+        }
         left = [
             local.join(folder, name)
             for folder in {"", *folders} - self._unsafe_paths.keys()
@@ -199,7 +212,9 @@ def _ancestor_folder_states(paths: Iterable[str]) -> dict[str, RemoteState]:
     return found
 
 
-def _matches_remote(folder: Directory, name: str, fingerprint: Fingerprint, remote: RemoteState) -> bool:
+def _matches_remote(
+    folder: Directory, name: str, fingerprint: Fingerprint, remote: RemoteState
+) -> bool:
     """Whether the local entry equals that of the server."""
     if fingerprint.kind != remote.kind:
         return False

@@ -21,7 +21,13 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import make_console, count, print_lines, print_json, format_size
+from aeorsync.cli.output.text import (
+    format_count,
+    format_size,
+    make_console,
+    print_json,
+    print_lines,
+)
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
     AeorError,
@@ -82,14 +88,14 @@ class TransferReport:
             print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
             same = f", {self.skipped:,} there already" if self.skipped else ""
-            text = f"{count(len(self.transferred), 'file')} {verb}{same}, {format_size(self.size)}"
+            text = f"{format_count(len(self.transferred), 'file')} {verb}{same}, {format_size(self.size)}"
             print_lines(Text(text, "dim"), err=True)
         for note in self.notes:
             print_lines(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
             for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
                 print_lines(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
-            text = f"{count(len(self.problems), 'file')} not {verb}"
+            text = f"{format_count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
 
 

@@ -16,10 +16,10 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
-from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines, display_path
+from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import aligned_lines, count, print_lines, print_json
+from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -58,7 +58,9 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     with target.locked():
         found = _undelete_on_server(where)
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
-        reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(done.taken, _PATH_TAKEN_REASON)
+        reasons = dict.fromkeys(done.missing, _NO_CONTENT_REASON) | dict.fromkeys(
+            done.taken, _PATH_TAKEN_REASON
+        )
         failures = RestoreFailures(reasons, private=done.private)
         target.download_missing(failures)
     hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
@@ -74,7 +76,9 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         lists = {"paths": done.paths, "taken": done.taken}
         private = {"private": done.private} if done.private else {}
         here = {"changed_here": target.local_change_count}
-        print_json({"path": where.path, **fields, **lists, **private, **here, **failures.as_json()})
+        print_json(
+            {"path": where.path, **fields, **lists, **private, **here, **failures.as_json()}
+        )
     else:
         print_lines(*_format_summary(target, done, failures), *failures.lines(), *hint)
     failures.raise_if_any(where)
@@ -87,13 +91,19 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         [replace(where, is_folder=False)],
         lambda client: _find_deleted_with_path(client, path),
         PrivateCheck.WRITE,
-    ) or run_on_paths([where], lambda client: _find_emptying_deletions(client, path), PrivateCheck.MARKER)
+    ) or run_on_paths(
+        [where], lambda client: _find_emptying_deletions(client, path), PrivateCheck.MARKER
+    )
     if as_json:
         print_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
     if deleted:
         rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]
-        print_lines(Text(f"A restore of {display_path(where)} brings back {count(len(rows), 'path')}:"))
+        print_lines(
+            Text(
+                f"A restore of {display_path(where)} brings back {format_count(len(rows), 'path')}:"
+            )
+        )
         print_lines(*aligned_lines(("DELETED", "PATH"), rows))
     else:
         print_lines(Text(f"A restore of {display_path(where)} brings back nothing on the server."))
@@ -147,7 +157,9 @@ def _undelete_on_server(where: ServerPath) -> Undeleted | _PathStillExists:
         return found
     error = found.error
     return run_on_paths(
-        [where], lambda client: _undelete_emptied_directory(client, where.path, error), PrivateCheck.MARKER
+        [where],
+        lambda client: _undelete_emptied_directory(client, where.path, error),
+        PrivateCheck.MARKER,
     )
 
 
@@ -198,7 +210,7 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     if not deleted:
         return []
     first, paths = deleted[-1].deleted_at, _outermost_paths(deleted)
-    fact = Text(f"Deleted in it {format_moment(first)}: {count(len(deleted), 'path')}")
+    fact = Text(f"Deleted in it {format_moment(first)}: {format_count(len(deleted), 'path')}")
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", exact_time(first - 1))
         return [fact, *suggestion_lines("to return to just before that", command)]
@@ -211,16 +223,20 @@ def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
     return replace(where, path=TreePath(path), local=local)
 
 
-def _format_summary(target: RestoreTarget, done: Undeleted, failures: RestoreFailures) -> list[Text]:
+def _format_summary(
+    target: RestoreTarget, done: Undeleted, failures: RestoreFailures
+) -> list[Text]:
     name = display_path(target.where)
     changed = max(done.changed, target.local_change_count)
     if not changed:
         return []
     if failures.on_disk:
         here = f"{target.local_change_count:,} on this disk"
-        return [Text(f"restored in {name}: {count(done.changed, 'path')} on the server, {here}")]
+        return [
+            Text(f"restored in {name}: {format_count(done.changed, 'path')} on the server, {here}")
+        ]
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
     if target.is_restored_on_disk or (is_itself and not done.private):
-        inside = f", with {count(changed - 1, 'path')} in it" if changed > 1 else ""
+        inside = f", with {format_count(changed - 1, 'path')} in it" if changed > 1 else ""
         return [Text(f"{name} is back{inside}")]
-    return [Text(f"restored in {name}: {count(changed, 'path')}")]
+    return [Text(f"restored in {name}: {format_count(changed, 'path')}")]

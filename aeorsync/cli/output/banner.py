@@ -43,7 +43,9 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     key_file = None
-    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_stdout_discarded() or _is_stdout_synced_file())
+    is_hidden = bool(ready.root_key) and (
+        is_stdout_journal() or _is_stdout_discarded() or _is_stdout_synced_file()
+    )
     if is_hidden or (ready.root_key and at_terminal and ready.console):
         key_file = _save_root_key(ready)
         ready = replace(ready, root_key=None)
@@ -156,7 +158,11 @@ def _sign_in_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[Text]:
         yield from (Text(), Text("Root key, shown only this once. Keep it safe:", "bold"), Text())
         yield from (Text(ready.root_key, "bold yellow"), Text())
     elif key_file:
-        advice = "Keep it safe." if _has_sign_in_link(ready) else "Log in with it, and delete that file."
+        advice = (
+            "Keep it safe."
+            if _has_sign_in_link(ready)
+            else "Log in with it, and delete that file."
+        )
         yield Text(f"The root key is in {key_file}. {advice}")
 
 

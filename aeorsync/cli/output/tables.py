@@ -5,7 +5,7 @@ from typing import Any, Final
 from rich.console import Group
 from rich.text import Text
 
-from aeorsync.cli.output.text import count, format_time, make_table
+from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -31,7 +31,12 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
         rows.add_row(
             name,
             Text(state, _COLOURS.get(state, "dim")),
-            format_time_ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS))),
+            format_time_ago(
+                max(
+                    peer["last_sync_at"] or 0,
+                    *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS),
+                )
+            ),
             _format_clock_offset(peer),
         )
         notes = map(printable, _peer_remarks(peer))
@@ -101,7 +106,11 @@ def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
         return None
     tried_at, tries = status.get("last_attempt_at"), status.get("consecutive_failures")
-    return f"tried {count(tries, 'time')}, last {format_time_ago(tried_at)}" if tried_at and tries else None
+    return (
+        f"tried {format_count(tries, 'time')}, last {format_time_ago(tried_at)}"
+        if tried_at and tries
+        else None
+    )
 
 
 def _peer_remarks(peer: dict[str, Any]) -> list[str]:

@@ -17,7 +17,9 @@ from rich.text import Text
 from aeorsync.runtime.redact import printable
 
 COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
-_NO_WRAP_COLUMNS: Final = frozenset({"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"})
+_NO_WRAP_COLUMNS: Final = frozenset(
+    {"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"}
+)
 _RIGHT_ALIGNED_COLUMNS: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
 
 
@@ -100,7 +102,7 @@ def format_size(count: int) -> str:
     return decimal(count)
 
 
-def count(number: int, noun: str, plural: str | None = None) -> str:
+def format_count(number: int, noun: str, plural: str | None = None) -> str:
     """Return a number with its noun, like ``1 file`` or ``2 files``."""
     return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
 

@@ -18,7 +18,7 @@ from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, print_lines, print_json
+from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
@@ -145,7 +145,7 @@ def _confirm(
     local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool
 ) -> None:
     snapshots = len(found["snapshots"]) if found else 0
-    also = f", also in {count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
+    also = f", also in {format_count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
     question = (
         f"Encrypt {where.path}, and remove its plaintext from all nodes of {where.node.url}? Its"
         f" history and deleted files are lost{also if snapshots else ''}. {local} becomes its"
@@ -205,12 +205,14 @@ def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Itera
         purge.wait_for_purge(where.node, str(purges[-1]["id"]))
     states = send_request(where.node, "GET", purge.PURGES_ROUTE)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
-    if pending := dict.fromkeys(purge.describe_pending_node(node) for node in nodes if not node["done"]):
+    if pending := dict.fromkeys(
+        purge.describe_pending_node(node) for node in nodes if not node["done"]
+    ):
         yield from pending
         yield "then run the same command again: it encrypts files that only those nodes had"
     left = _preview(where, where.path)
     if left is not None and left["files"] > 1:  # one is the marker file
-        files = count(left["files"] - 1, "unencrypted file")
+        files = format_count(left["files"] - 1, "unencrypted file")
         yield f"{where.path} has {files} again; run the same command again"
     copies = dict.fromkeys(copy for one in purges for copy in one["copies"])
     for copy in run_with_client(where.node, lambda client: _without_marker_files(client, copies)):
@@ -242,7 +244,7 @@ def _report(
         print_json({"path": root, "folder": str(local), "files": files, "remaining": remaining})
     else:
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
-        say_wrapped(f"{root} is private now, with {count(files, 'file')}. {verdict}")
+        say_wrapped(f"{root} is private now, with {format_count(files, 'file')}. {verdict}")
         print_lines(*(Text(printable(f"  {line}"), "yellow") for line in remaining))
         command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
         text = f"{_OUT_OF_REACH} To sync it, here and on other machines:"

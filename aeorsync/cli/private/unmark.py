@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import print_lines, print_json
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity

@@ -12,7 +12,14 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import aligned_lines, count, join_printable, print_lines, print_json, format_size
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    format_count,
+    format_size,
+    join_printable,
+    print_json,
+    print_lines,
+)
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
@@ -179,7 +186,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 
 def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     say_wrapped(
-        f"{where.path} has a new key; {count(done.files, 'file')} re-encrypted, "
+        f"{where.path} has a new key; {format_count(done.files, 'file')} re-encrypted, "
         f"{format_size(done.size)}. Your new passphrase opens it, and so do the following, which are "
         "shown only once:"
     )

@@ -182,7 +182,11 @@ def _describe_state(note: StatusRecord, client: ClientState) -> str:
             text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
         case FolderState.STOPPED:
             is_waiting = note.cause and is_current
-            text = f"waiting for {_duration(format_time_ago(note.since))}" if is_waiting else "stopped"
+            text = (
+                f"waiting for {_duration(format_time_ago(note.since))}"
+                if is_waiting
+                else "stopped"
+            )
         case FolderState.NEW:
             text = "never completed a sync"
     return text

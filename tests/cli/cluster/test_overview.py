@@ -166,7 +166,9 @@ def test_problems_wrap_between_words(
     status = {"node_id": 1, "name": "alpha", "address": None}
     status["peers"] = [peer(2, reason="no room on the disk of this node; " * 4)]
     facts = {"conflict_count": 0, "more_conflicts": False}
-    print_lines(*overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **facts}))
+    print_lines(
+        *overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **facts})
+    )
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[-1].startswith(("no ", "room ", "on ", "the ", "disk ", "of ", "this ", "node"))
