@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.devices.reinstalled import (
+from aeorsync.cli.devices.reinstalled_node import (
     confirm_merge_with_new_node,
     forget_old_cluster,
     is_reinstalled,
