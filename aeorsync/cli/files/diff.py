@@ -62,7 +62,7 @@ def diff(
 
     Give two versions or times to compare them with each other.
     """
-    from aeorsync.cli.files import comparing  # noqa: PLC0415
+    from aeorsync.cli.files import diff_output  # noqa: PLC0415
 
     where = resolve_path(path, server)
     moments = [moment for text in at or [] if (moment := parse_at_option(text)) is not None]
@@ -72,7 +72,7 @@ def diff(
 
     async def read_versions(client: "BaseClient") -> list[tuple[str, bytes]]:
         sides = await _select_versions(client, where.path, ids, moments)
-        if max(0 if one is None else one.size for one in sides) > comparing.MAX_DIFF_BYTES:
+        if max(0 if one is None else one.size for one in sides) > diff_output.MAX_DIFF_BYTES:
             sizes = " and ".join(
                 f"{format_size(one.size)} in {_describe_version(one)}" for one in sides if one
             )
@@ -86,7 +86,7 @@ def diff(
     if old == new:
         print_lines(Text(f"nothing changed: that is {old[0]}"))
         return
-    comparing.print_diff(where.path, old, new)
+    diff_output.print_diff(where.path, old, new)
 
 
 async def _read_version_bytes(client: "BaseClient", path: str, one: "Version | None") -> bytes:
