@@ -19,7 +19,7 @@ from aeorsync.cli.file_client import (
     VersionOption,
     parse_at_option,
 )
-from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (

@@ -9,7 +9,7 @@ import typer
 
 from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
-from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm

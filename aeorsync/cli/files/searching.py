@@ -6,7 +6,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, RequestOptions
-from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.output.text import print_json, print_lines, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private

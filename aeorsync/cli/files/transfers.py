@@ -17,7 +17,7 @@ from aeorsync.cli.file_client import (
     VersionOption,
     parse_at_option,
 )
-from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale

@@ -7,7 +7,7 @@ import typer
 
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import parse_server_path
-from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import JsonOption
 from aeorsync.cli.output.confirm import YesOption

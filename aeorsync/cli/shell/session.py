@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple, NoReturn, TextIO
 import typer
 from rich.text import Text
 
-from aeorsync.cli.files.completing import CALLER_QUOTES_KEY, complete_path
+from aeorsync.cli.files.completion import CALLER_QUOTES_KEY, complete_path
 from aeorsync.cli.main import app
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import print_lines
