@@ -23,7 +23,7 @@ _COMMAND_MODULES: Final = {
         "logout": "admin.login",
         "ls": "files.listing",
         "tree": "files.listing",
-        "find": "files.finding",
+        "find": "files.find",
         "stat": "files.listing",
         "du": "files.sizes",
         "search": "files.searching",
