@@ -37,7 +37,7 @@ _COMMAND_MODULES: Final = {
         "rm": "files.path_operations",
         "history": "files.history",
         "diff": "files.diff",
-        "restore": "files.past",
+        "restore": "files.restore",
         "purge": "files.purge",
         "events": "files.events",
         "share": "admin.public_links",
