@@ -13,8 +13,8 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
+from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time, to_remote_state
 from aeorsync.cli.files.hashes import hash_open_file
-from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time, to_remote_state
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import (
     Job,

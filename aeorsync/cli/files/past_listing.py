@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.past_folder import FolderAtTime, fetch_folder_at_time
+from aeorsync.cli.files.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
