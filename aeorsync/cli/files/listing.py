@@ -39,7 +39,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.cli.files.past_listing import ListingAtTime
+    from aeorsync.cli.files.listing_at_time import ListingAtTime
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Entry
 
@@ -173,7 +173,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
 
 
 def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "ListingAtTime":
-    from aeorsync.cli.files.past_listing import list_at_time  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.files.listing_at_time import list_at_time  # noqa: PLC0415  # loads HTTP
 
     return run_on_paths(
         [where],
