@@ -26,7 +26,7 @@ _COMMAND_MODULES: Final = {
         "find": "files.find",
         "stat": "files.listing",
         "du": "files.sizes",
-        "search": "files.searching",
+        "search": "files.search",
         "cat": "files.transfers",
         "get": "files.transfers",
         "put": "files.transfers",

@@ -1,6 +1,6 @@
 from rich.text import Text
 
-from aeorsync.cli.files.searching import _format_match
+from aeorsync.cli.files.search import _format_match
 from aeorsync.client.model import Entry, Match, Snippet
 
 
