@@ -25,7 +25,7 @@ _COMMAND_MODULES: Final = {
         "tree": "files.listing",
         "find": "files.find",
         "stat": "files.listing",
-        "du": "files.sizes",
+        "du": "files.disk_usage",
         "search": "files.search",
         "cat": "files.transfers",
         "get": "files.transfers",
