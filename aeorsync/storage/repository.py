@@ -139,9 +139,9 @@ class Repository(PlainRepository):
             is_both = visible.winner.kind != Kind.DIRECTORY and view.is_folder(path)
         return Conflict(path, entry, visible, is_both) if visible.losers or is_both else None
 
-    def shown(self, path: TreePath, sight: VisibleVersions) -> VisibleVersions:
+    def shown(self, path: TreePath, visible: VisibleVersions) -> VisibleVersions:
         """Return the visible versions of a path, omitting those that need no resolution."""
-        return self.policies.at(path).apply_conflict_policy(sight) if sight.losers else sight
+        return self.policies.at(path).apply_conflict_policy(visible) if visible.losers else visible
 
     # Writing
 
@@ -237,12 +237,12 @@ class Repository(PlainRepository):
         # Merge discarded versions first, or this node would write its own tombstones for them.
         ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
-        sights = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
+        visible_by_key = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
         conflicts = sum(
-            1 for key, sight in sights if sight.losers and self.shown(from_key(key), sight).losers
+            1 for key, visible in visible_by_key if visible.losers and self.shown(from_key(key), visible).losers
         )
         files = sum(
-            1 for key, sight in sights if sight.winner.kind == Kind.FILE and not is_system_key(key)
+            1 for key, visible in visible_by_key if visible.winner.kind == Kind.FILE and not is_system_key(key)
         )
         return MergeCounts(len(changed), conflicts, files)
 
