@@ -65,22 +65,22 @@ def find_matching_version(
     entry: Entry | None,
     old: VisibleVersions | None,
     base: Vector | None,
-    says: Callable[[Version], bool],
+    has_state: Callable[[Version], bool],
 ) -> Version | None:
     """Return the existing version with the state that a client writes, or None.
 
     A client that got no response retries its edit with the same base. By then, the first attempt
     has replaced the versions that the base covers, and its version already exists.
 
-    ``says`` returns whether a version has the state that the client writes.
+    ``has_state`` returns whether a version has the state that the client writes.
     """
     if entry is None or old is None:
         return None
     if base is None:
-        return old.winner if not old.losers and says(old.winner) else None
+        return old.winner if not old.losers and has_state(old.winner) else None
     for version in entry.versions:
         others = (other for other in entry.versions if other is not version)
-        if says(version) and not any(covers(base, other.dot) for other in others):
+        if has_state(version) and not any(covers(base, other.dot) for other in others):
             return version
     return None
 
