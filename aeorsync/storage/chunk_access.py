@@ -65,19 +65,19 @@ class ReadableChunks:
         self._repository = repository
         self._access = access
         self._wall = wall
-        self._told = IdSet()
+        self._recently_listed = IdSet()
         self._base: sqlite3.Connection | None = None
         self._seq = 0
 
     def tell(self, ids: Collection[bytes]) -> None:
         """Allow access for an hour to chunks listed in a response to such a client."""
         now_ms = self._wall.now_ms()
-        self._told.forget(now_ms - LISTED_ACCESS_MS)
-        self._told.add(ids, now_ms)
+        self._recently_listed.forget(now_ms - LISTED_ACCESS_MS)
+        self._recently_listed.add(ids, now_ms)
 
     def find(self, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that may be read."""
-        found = self._told.found(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
+        found = self._recently_listed.found(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
         rest = [name for name in ids if name not in found]
         if not rest or self._access.is_nobody:
             return found
