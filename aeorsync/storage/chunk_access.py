@@ -90,9 +90,9 @@ class ReadableChunks:
     def __del__(self) -> None:
         # Removes the file when the last user drops this.
         if hasattr(self, "_base"):
-            self._drop()
+            self._close_database()
 
-    def _drop(self) -> None:
+    def _close_database(self) -> None:
         database, self._base = self._base, None
         if database is not None:
             database.close()
@@ -104,13 +104,13 @@ class ReadableChunks:
             can_follow = self._base is not None and self._repository.reaches_back_to(self._seq)
             try:
                 if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
-                    self._drop()
+                    self._close_database()
                     self._base = _create_database()
                     self._walk(self._base, view)
                 elif seq > self._seq:
                     self._catch_up(self._base, view)
             except BaseException:
-                self._drop()
+                self._close_database()
                 raise
             self._seq = seq
             return self._base
