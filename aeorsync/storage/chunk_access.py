@@ -106,7 +106,7 @@ class ReadableChunks:
                 if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
                     self._close_database()
                     self._base = _create_database()
-                    self._walk(self._base, view)
+                    self._index_whole_tree(self._base, view)
                 elif seq > self._seq:
                     self._catch_up(self._base, view)
             except BaseException:
@@ -115,7 +115,7 @@ class ReadableChunks:
             self._seq = seq
             return self._base
 
-    def _walk(self, database: sqlite3.Connection, view: View) -> None:
+    def _index_whole_tree(self, database: sqlite3.Connection, view: View) -> None:
         database.execute("BEGIN")
         self._insert(database, self._readable_items(view))
         database.execute("COMMIT")
