@@ -108,7 +108,7 @@ class ReadableChunks:
                     self._base = _create_database()
                     self._index_whole_tree(self._base, view)
                 elif seq > self._seq:
-                    self._catch_up(self._base, view)
+                    self._index_recent_changes(self._base, view)
             except BaseException:
                 self._close_database()
                 raise
@@ -129,7 +129,7 @@ class ReadableChunks:
                 yield key, data
             yield from view.walk(path)
 
-    def _catch_up(self, database: sqlite3.Connection, view: View) -> None:
+    def _index_recent_changes(self, database: sqlite3.Connection, view: View) -> None:
         seq, end = self._seq, view.head.seq
         database.execute("BEGIN")
         while seq < end:
