@@ -117,7 +117,7 @@ class ReadableChunks:
 
     def _index_whole_tree(self, database: sqlite3.Connection, view: View) -> None:
         database.execute("BEGIN")
-        self._insert(database, self._readable_items(view))
+        self._index_entries(database, self._readable_items(view))
         database.execute("COMMIT")
 
     def _readable_items(self, view: View) -> Iterator[tuple[bytes, bytes]]:
@@ -142,10 +142,10 @@ class ReadableChunks:
                 "DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys)
             )
             datas = ((key, view.live_data(key)) for key in keys)
-            self._insert(database, ((key, data) for key, data in datas if data is not None))
+            self._index_entries(database, ((key, data) for key, data in datas if data is not None))
         database.execute("COMMIT")
 
-    def _insert(self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
+    def _index_entries(self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
         database.executemany(
             "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
             ((name, hash(key)) for key, data in items for name in self._chunks(key, data)),
