@@ -148,10 +148,10 @@ class ReadableChunks:
     def _index_entries(self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
         database.executemany(
             "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
-            ((name, hash(key)) for key, data in items for name in self._chunks(key, data)),
+            ((name, hash(key)) for key, data in items for name in self._visible_chunk_ids(key, data)),
         )
 
-    def _chunks(self, key: bytes, data: bytes) -> Iterator[bytes]:
+    def _visible_chunk_ids(self, key: bytes, data: bytes) -> Iterator[bytes]:
         """Yield the chunks of an entry's visible versions; none if the path may not be read."""
         path = from_key(key)
         if is_system_key(key) or not self._access.may(path, Op.READ):
