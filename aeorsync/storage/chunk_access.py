@@ -77,7 +77,7 @@ class ReadableChunks:
 
     def find(self, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that may be read."""
-        found = self._recently_listed.found(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
+        found = self._recently_listed.find_present(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
         rest = [name for name in ids if name not in found]
         if not rest or self._access.is_nobody:
             return found
@@ -213,7 +213,7 @@ class IdSet:
             )
             self._base.execute("COMMIT")
 
-    def found(self, ids: Collection[bytes], since_ms: int = 0) -> set[bytes]:
+    def find_present(self, ids: Collection[bytes], since_ms: int = 0) -> set[bytes]:
         """Return those ids that are in the set and were last added at ``since_ms`` or later."""
         found: set[bytes] = set()
         with self._lock:
@@ -288,7 +288,7 @@ class UploadedChunks:
 
     def _found(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         since = self._wall.now_ms() - DAY_MS
-        found = self._load().found([owner + chunk for chunk in ids], since)
+        found = self._load().find_present([owner + chunk for chunk in ids], since)
         return {name[len(owner) :] for name in found}
 
     def _load(self) -> IdSet:

@@ -116,7 +116,7 @@ def test_id_set_filters_and_expires_by_time() -> None:
     ids = IdSet()
     ids.add([b"a", b"b"], 10)
     ids.add([b"b", b"c"], 20)
-    assert ids.found([b"a", b"b", b"c", b"d"]) == {b"a", b"b", b"c"}
-    assert ids.found([b"a", b"b", b"c"], 11) == {b"b", b"c"}
+    assert ids.find_present([b"a", b"b", b"c", b"d"]) == {b"a", b"b", b"c"}
+    assert ids.find_present([b"a", b"b", b"c"], 11) == {b"b", b"c"}
     ids.forget(11)
     assert len(ids) == 2
