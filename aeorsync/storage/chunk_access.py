@@ -277,7 +277,7 @@ class UploadedChunks:
             self._trim(known, at_ms)
         return before
 
-    def held(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+    def filter_uploaded(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that an owner has uploaded in the last day."""
         with self._lock:
             found = self._found(owner, ids)

@@ -90,13 +90,13 @@ def test_uploaded_chunks_are_remembered_per_owner_for_a_day(
     brought.note(bob, ids[500:])
     again = UploadedChunks(node.store, clock)
     for known in (brought, again):
-        assert known.held(ann, ids) == set(ids[:600])
-        assert known.held(bob, ids) == set(ids[500:])
-        assert known.held(b"c" * 16, ids) == set()
+        assert known.filter_uploaded(ann, ids) == set(ids[:600])
+        assert known.filter_uploaded(bob, ids) == set(ids[500:])
+        assert known.filter_uploaded(b"c" * 16, ids) == set()
     clock.now += DAY_MS
-    assert brought.held(ann, ids) == set()
+    assert brought.filter_uploaded(ann, ids) == set()
     brought.note(ann, ids[:1])
-    assert brought.held(ann, ids) == set(ids[:1])
+    assert brought.filter_uploaded(ann, ids) == set(ids[:1])
     assert len(UPLOADED.all(node)) == 1
 
 
@@ -107,9 +107,9 @@ def test_oldest_upload_records_are_dropped_at_the_limit(
     ids = [chunk_id(b"%d" % number) for number in range(150)]
     for at in range(0, 150, 30):
         brought.note(b"a" * 16, ids[at : at + 30])
-    assert brought.held(b"a" * 16, ids) == set(ids[60:])
+    assert brought.filter_uploaded(b"a" * 16, ids) == set(ids[60:])
     assert len(UPLOADED.all(node)) == 3
-    assert UploadedChunks(node.store, clock).held(b"a" * 16, ids) == set(ids[60:])
+    assert UploadedChunks(node.store, clock).filter_uploaded(b"a" * 16, ids) == set(ids[60:])
 
 
 def test_id_set_filters_and_expires_by_time() -> None:
