@@ -267,7 +267,7 @@ class UploadedChunks:
             return set()
         with self._lock:
             known = self._load()
-            before = self._found(owner, ids)
+            before = self._find_uploaded(owner, ids)
             at_ms = self._wall.now_ms()
             name = f"{at_ms:015d} {owner.hex()} {randomness.token_hex(8)}"
             UPLOADED.at(name).write(self._store, b"".join(ids))
@@ -280,13 +280,13 @@ class UploadedChunks:
     def filter_uploaded(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that an owner has uploaded in the last day."""
         with self._lock:
-            found = self._found(owner, ids)
+            found = self._find_uploaded(owner, ids)
             if self._store.is_shared and len(found) < len(set(ids)):
                 self._ids = None  # another process may have received them
-                found = self._found(owner, ids)
+                found = self._find_uploaded(owner, ids)
         return found
 
-    def _found(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+    def _find_uploaded(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         since = self._wall.now_ms() - DAY_MS
         found = self._load().find_present([owner + chunk for chunk in ids], since)
         return {name[len(owner) :] for name in found}
