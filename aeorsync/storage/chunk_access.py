@@ -254,7 +254,7 @@ class UploadedChunks:
         self._limit = limit
         self._lock = threading.Lock()
         self._ids: IdSet | None = None
-        self._notes: deque[_UploadBatch] = deque()
+        self._batches: deque[_UploadBatch] = deque()
         self._count = 0
 
     def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
@@ -272,7 +272,7 @@ class UploadedChunks:
             name = f"{at_ms:015d} {owner.hex()} {randomness.token_hex(8)}"
             UPLOADED.at(name).write(self._store, b"".join(ids))
             known.add([owner + chunk for chunk in ids], at_ms)
-            self._notes.append(_UploadBatch(at_ms, name, len(ids)))
+            self._batches.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
             self._trim(known, at_ms)
         return before
@@ -295,14 +295,14 @@ class UploadedChunks:
         if self._ids is not None:
             return self._ids
         known = IdSet()
-        self._notes.clear()
+        self._batches.clear()
         self._count = 0
         for name, joined in UPLOADED.all(self._store).items():  # sorted, so by time
             moment, owner, _ = name.split(" ")
             at_ms, prefix = int(moment), bytes.fromhex(owner)
             ids = [prefix + joined[at : at + _ID] for at in range(0, len(joined), _ID)]
             known.add(ids, at_ms)
-            self._notes.append(_UploadBatch(at_ms, name, len(ids)))
+            self._batches.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
         self._ids = known
         self._trim(known, self._wall.now_ms())
@@ -310,10 +310,10 @@ class UploadedChunks:
 
     def _trim(self, known: IdSet, now_ms: int) -> None:
         forgotten = 0
-        while self._notes and (
-            self._notes[0].at_ms < now_ms - DAY_MS or self._count > self._limit
+        while self._batches and (
+            self._batches[0].at_ms < now_ms - DAY_MS or self._count > self._limit
         ):
-            eldest = self._notes.popleft()
+            eldest = self._batches.popleft()
             self._count -= eldest.size
             UPLOADED.at(eldest.name).remove(self._store)
             forgotten = eldest.at_ms + 1
