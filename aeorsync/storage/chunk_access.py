@@ -274,7 +274,7 @@ class UploadedChunks:
             known.add([owner + chunk for chunk in ids], at_ms)
             self._batches.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
-            self._trim(known, at_ms)
+            self._evict_old_batches(known, at_ms)
         return before
 
     def filter_uploaded(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
@@ -305,10 +305,10 @@ class UploadedChunks:
             self._batches.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
         self._ids = known
-        self._trim(known, self._wall.now_ms())
+        self._evict_old_batches(known, self._wall.now_ms())
         return known
 
-    def _trim(self, known: IdSet, now_ms: int) -> None:
+    def _evict_old_batches(self, known: IdSet, now_ms: int) -> None:
         forgotten = 0
         while self._batches and (
             self._batches[0].at_ms < now_ms - DAY_MS or self._count > self._limit
