@@ -185,7 +185,7 @@ async def _serve(
         ready = await _start(stack, settings, gate, port, web, reloader.restart)
         reduce_gc_frequency()
         announce(ready)
-        await bridge.run(DataFolder(ready.data).forget_unshown)
+        await bridge.run(DataFolder(ready.data).remove_unshown_key)
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
         next_settings = await _wait_for_stop_or_restart(stop, reloader)
         log.info("stopping", data=str(ready.data))

@@ -111,7 +111,7 @@ class DataFolder:
             text = f"{self.path / _UNSHOWN} cannot be written: {error.strerror}"
             raise _unusable_data_error(text) from error
 
-    def forget_unshown(self) -> None:
+    def remove_unshown_key(self) -> None:
         """Remove the undisplayed root key. If this fails, the next start displays it again."""
         with suppress(OSError):
             (self.path / _UNSHOWN).unlink()

@@ -144,7 +144,7 @@ class StartStory:
         if granted is not None:
             data.repository.set_note("joined", granted.address, fingerprint(data.key))
             folder.forget_grant()
-        folder.forget_unshown()
+        folder.remove_unshown_key()
 
     def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
         is_joined = data.repository.note("joined", _MEMBER) == fingerprint(data.key)
