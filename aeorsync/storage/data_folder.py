@@ -128,7 +128,7 @@ class DataFolder:
         Raises `StartupError` if it cannot; the message says why and what to do.
         """
         path = self.path
-        is_there = self._is_there()
+        is_there = self._exists()
         for link in (path, path / "packs"):
             with suppress(OSError):  # access errors are reported below
                 if link.is_symlink() and not link.exists():
@@ -158,7 +158,7 @@ class DataFolder:
             )
         self._check_whole()
 
-    def _is_there(self) -> bool:
+    def _exists(self) -> bool:
         try:
             return self.path.exists()
         except OSError as error:
