@@ -156,7 +156,7 @@ class DataFolder:
             raise _unusable_data_error(
                 f"{path} contains other files; choose a new or an empty folder with -D"
             )
-        self._check_whole()
+        self._check_database_present()
 
     def _exists(self) -> bool:
         try:
@@ -168,7 +168,7 @@ class DataFolder:
         """Check that a node has used this folder and can use it again. Changes nothing."""
         with suppress(PermissionError):  # `check` reports it
             if self.is_new:
-                self._check_whole()
+                self._check_database_present()
                 if (self.path / "ledger.sqlite3").exists():
                     raise self.shared_store_error()
                 raise _unusable_data_error(
@@ -185,7 +185,7 @@ class DataFolder:
             "/versions/export or /versions/import; its keys are in its identity file"
         )
 
-    def _check_whole(self) -> None:
+    def _check_database_present(self) -> None:
         """Check that the database is not missing or empty while there are packs with chunks."""
         database, packs = self.path / _DATABASE, self.path / "packs"
         if database.exists() and database.stat().st_size:
