@@ -253,14 +253,14 @@ def _has_joined(folder: DataFolder, repository: Repository, address: str) -> boo
         return address in {granted.address, granted.settled}
     if not folder.has_key:
         return False
-    return JOINED.at(address).read(repository) == fingerprint(folder.kept_key())
+    return JOINED.at(address).read(repository) == fingerprint(folder.read_signing_key())
 
 
 def _current_signing_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:
     """Return the signing key that this node has used so far; None if it never finished a start."""
     if identity is not None:
         return SigningKey.from_text(identity.signing_key)
-    return folder.kept_key() if folder.has_key else None
+    return folder.read_signing_key() if folder.has_key else None
 
 
 # Keys
@@ -338,7 +338,7 @@ def _has_files_from_other_cluster(
     folder: DataFolder, repository: Repository, cluster: SigningKey
 ) -> bool:
     """Whether this node was in another cluster, and has or had files there."""
-    if not folder.has_key or folder.kept_key().fingerprint == cluster.fingerprint:
+    if not folder.has_key or folder.read_signing_key().fingerprint == cluster.fingerprint:
         return False
     with repository.view() as view:
         return any(True for _ in chain(view.walk(), view.tombstones()))

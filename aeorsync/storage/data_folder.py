@@ -228,7 +228,7 @@ class DataFolder:
         """Whether this folder has a signing key."""
         return (self.path / "signing.key").exists()
 
-    def kept_key(self) -> SigningKey:
+    def read_signing_key(self) -> SigningKey:
         """Return the signing key in this folder."""
         path = self.path / "signing.key"
         try:

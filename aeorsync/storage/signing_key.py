@@ -47,7 +47,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
         if has_run(repository):
             raise folder.missing_key()
         folder.save_signing_key(folder.fresh_key())
-    key = folder.kept_key()
+    key = folder.read_signing_key()
     bind_key(repository, key, folder.path / "signing.key")
     if _NOTED.read(repository) != fingerprint(key):
         _NOTED.write(repository, fingerprint(key))

@@ -54,7 +54,7 @@ def test_key_changes_only_to_the_explicitly_chosen_key(node, keys):
 def test_imported_files_have_no_key_yet(node, tmp_path):
     folder = DataFolder(tmp_path)
     put(node, "/mine", b"1")
-    assert load_or_create_key(folder, node) == folder.kept_key()
+    assert load_or_create_key(folder, node) == folder.read_signing_key()
 
 
 def test_legacy_data_adopts_its_key_and_never_gets_a_new_one(node, tmp_path, keys):

@@ -89,7 +89,7 @@ class NodeProcess:
         self.key = facts.get("root_key") or self.key
         self.fingerprint: str | None = facts.get("fingerprint")
         if self.fingerprint:
-            key = DataFolder(self.data).kept_key()
+            key = DataFolder(self.data).read_signing_key()
             self.trust = trust_cluster(get_cluster_ca(key).certificate)
 
     @property

@@ -80,7 +80,7 @@ def export_key(
             "on another node of the cluster"
         )
         raise StartupError(text, Exit.DATA_UNUSABLE)
-    key = folder.kept_key()
+    key = folder.read_signing_key()
     if output == "-":
         text = (
             "warning: this is the cluster's signing key: whoever has it can read and write"
@@ -185,7 +185,7 @@ def leave(
     had_key = folder.has_key
     with closing(open_repository(folder, new_node_id())) as repository:
         try:
-            old = folder.kept_key().fingerprint
+            old = folder.read_signing_key().fingerprint
         except StartupError:
             old = "whose key is lost"
         node = repository.head.node

@@ -94,7 +94,7 @@ def _current_signing_key(folder: DataFolder, file: Path | None) -> SigningKey | 
         identity = read_identity(file)
         return None if identity is None else SigningKey.from_text(identity.signing_key)
     try:
-        return folder.kept_key()
+        return folder.read_signing_key()
     except StartupError:
         return None
 

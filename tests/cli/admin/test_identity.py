@@ -48,7 +48,7 @@ def test_an_exported_key_can_be_imported_into_another_data_folder(
     exported = key("export", "-D", folder.path, "-o", target)
     assert stat.S_IMODE(target.stat().st_mode) == 0o600
     imported = key("import", target, "-D", other)
-    assert DataFolder(other).kept_key() == OLD
+    assert DataFolder(other).read_signing_key() == OLD
     assert OLD.to_text() not in exported.out + exported.err + imported.out + imported.err
     assert OLD.fingerprint in exported.out + imported.out
 
@@ -71,9 +71,9 @@ def test_an_export_overwrites_nothing(key: Call, folder: DataFolder, file: Path)
 
 def test_replacing_a_key_requires_confirmation(key: Call, folder: DataFolder, file: Path) -> None:
     key("import", file, "-D", folder.path, code=Exit.USAGE)
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
     told = json.loads(key("import", file, "-D", folder.path, "--yes", "--json").out)
-    assert folder.kept_key() == NEW
+    assert folder.read_signing_key() == NEW
     assert told == {"fingerprint": NEW.fingerprint, "replaced": True}
 
 
@@ -91,13 +91,13 @@ def test_importing_the_same_key_needs_no_confirmation(
 ) -> None:
     file.write_text(OLD.to_text())
     key("import", file, "-D", folder.path)
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
 
 
 def test_a_key_can_be_read_from_standard_input(key: Call, folder: DataFolder) -> None:
     # As PowerShell writes what `aeorsync key export` prints.
     key("import", "-", "-D", folder.path, "-y", give=(NEW.to_text() + "\r\n").encode("utf-16"))
-    assert folder.kept_key() == NEW
+    assert folder.read_signing_key() == NEW
 
 
 def test_import_is_refused_while_the_node_is_running(
@@ -105,7 +105,7 @@ def test_import_is_refused_while_the_node_is_running(
 ) -> None:
     with closing(open_repository(folder.path)):
         key("import", file, "-D", folder.path, "-y", code=Exit.DATA_LOCKED)
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_an_invalid_key_is_rejected_and_not_printed(
     said = key("import", file, "-D", folder.path, "-y", code=Exit.USAGE).err
     assert "does not contain a signing key" in said
     assert "secret" not in said
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
 
 
 def test_import_warns_a_node_with_files_about_merging_clusters(
@@ -131,7 +131,7 @@ def test_import_warns_a_node_with_files_about_merging_clusters(
     said = key("import", file, "-D", folder.path, code=Exit.USAGE).err
     assert "1 file" in said
     assert "of both clusters are merged" in said
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root makes files for others")
@@ -160,7 +160,7 @@ def test_only_the_original_key_is_restored_without_confirmation(
     assert not folder.has_key
     (tmp_path / "safe.key").write_text(OLD.to_text())
     key("import", tmp_path / "safe.key", "-D", folder.path)
-    assert folder.kept_key() == OLD
+    assert folder.read_signing_key() == OLD
 
 
 def test_a_missing_signing_key_points_to_the_identity_file(

@@ -47,7 +47,7 @@ def test_interrupted_leave_has_already_replaced_the_signing_key(folder: DataFold
         old = load_or_create_key(folder, repository)
         with patch.object(repository, "commit", side_effect=SystemExit), pytest.raises(SystemExit):
             make_standalone(folder, repository)
-        assert folder.kept_key().fingerprint != old.fingerprint
+        assert folder.read_signing_key().fingerprint != old.fingerprint
 
 
 def test_node_that_left_gets_a_new_id_and_keeps_its_write_rights(folder: DataFolder) -> None:
