@@ -240,7 +240,7 @@ class DataFolder:
             text = f"{path} does not contain a valid signing key; {_KEY_REMEDY}"
             raise _unusable_data_error(text) from error
 
-    def missing_key(self) -> StartupError:
+    def missing_key_error(self) -> StartupError:
         """Return the error for a node whose signing key is missing."""
         return _unusable_data_error(
             f"{self.path / 'signing.key'} is missing; {_KEY_REMEDY}. If the node has its keys "

@@ -45,7 +45,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
     """
     if not folder.has_key:
         if has_run(repository):
-            raise folder.missing_key()
+            raise folder.missing_key_error()
         folder.save_signing_key(folder.fresh_key())
     key = folder.read_signing_key()
     bind_key(repository, key, folder.path / "signing.key")
