@@ -282,7 +282,7 @@ def load_or_create_identity(
     if repository is not None and has_run(repository):
         raise missing_identity(file)
     text, record = new_root_key(SystemClock().now_ms())
-    own = Identity(DataFolder.fresh_key().to_text(), record)
+    own = Identity(DataFolder.generate_signing_key().to_text(), record)
     identity = write_identity(file, own)
     return IdentityKeys(file, identity, text if identity == own else None)
 

@@ -248,7 +248,7 @@ class DataFolder:
         )
 
     @staticmethod
-    def fresh_key() -> SigningKey:
+    def generate_signing_key() -> SigningKey:
         """Return a new random signing key without saving it."""
         return SigningKey(randomness.token_bytes(32))
 

@@ -46,7 +46,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
     if not folder.has_key:
         if has_run(repository):
             raise folder.missing_key_error()
-        folder.save_signing_key(folder.fresh_key())
+        folder.save_signing_key(folder.generate_signing_key())
     key = folder.read_signing_key()
     bind_key(repository, key, folder.path / "signing.key")
     if _NOTED.read(repository) != fingerprint(key):
@@ -127,7 +127,7 @@ def former_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
 
 def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
     """Give a node that leaves its cluster a new key, and no former names; durable on return."""
-    key = folder.fresh_key()
+    key = folder.generate_signing_key()
     # The next start records a key if none is recorded, so a crash at any point here is safe.
     _NAMES.remove(repository)
     folder.save_signing_key(key)

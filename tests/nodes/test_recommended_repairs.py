@@ -167,7 +167,7 @@ def test_a_node_with_a_lost_or_replaced_signing_key_or_identity_file_starts_agai
         assert "aeorsync key export there, aeorsync key import here" in refusal(node)
         run("key", "import", str(saved), "-D", str(node.data), "--yes")
         assert DataFolder(node.data).read_signing_key().to_text() == saved.read_text().strip()
-        (node.data / "signing.key").write_text(DataFolder.fresh_key().to_file())
+        (node.data / "signing.key").write_text(DataFolder.generate_signing_key().to_file())
         run(*command_in(refusal(node), "key import"), "-D", str(node.data), "--yes")
         node.start()
         assert node.read("/kept") == b"1"

@@ -339,10 +339,10 @@ def test_a_signing_key_of_an_older_version_is_read_and_another_one_may_be_import
 ) -> None:
     folder = DataFolder(tmp_path)
     repository = open_repository(tmp_path)
-    old = DataFolder.fresh_key()
+    old = DataFolder.generate_signing_key()
     (tmp_path / "signing.key").write_text(old.to_text() + "\n")
     assert load_or_create_key(folder, repository) == old
-    other = DataFolder.fresh_key()
+    other = DataFolder.generate_signing_key()
     choose(repository, other)
     folder.save_signing_key(other)
     assert load_or_create_key(folder, repository) == other

@@ -51,7 +51,7 @@ def test_node_refuses_to_start_with_a_missing_or_different_signing_key(sample: S
     file.write_bytes(key)
     with NodeProcess(sample.node):
         pass
-    file.write_text(DataFolder.fresh_key().to_file())
+    file.write_text(DataFolder.generate_signing_key().to_file())
     with pytest.raises(NodeFailedError, match="aeorsync key import"):
         NodeProcess(sample.node)
     file.write_bytes(key)

@@ -12,7 +12,7 @@ from aeorsync.storage.records.accounts import new_root_key
 def test_first_writer_of_a_shared_identity_file_wins(tmp_path: Path) -> None:
     path = tmp_path / "identity"
     first, second = (
-        Identity(DataFolder.fresh_key().to_text(), new_root_key(0)[1]) for _ in range(2)
+        Identity(DataFolder.generate_signing_key().to_text(), new_root_key(0)[1]) for _ in range(2)
     )
     assert write_identity(path, first) == first
     assert write_identity(path, second) == first

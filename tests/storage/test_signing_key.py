@@ -24,7 +24,7 @@ FILE = Path("/etc/aeorsync/identity")
 
 @pytest.fixture
 def keys():
-    return [DataFolder.fresh_key() for _ in range(3)]
+    return [DataFolder.generate_signing_key() for _ in range(3)]
 
 
 def test_new_data_accepts_any_key_and_then_rejects_other_keys(node, keys):

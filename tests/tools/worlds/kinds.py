@@ -547,7 +547,7 @@ def node_in_the_folder(world: World, me: Person) -> Iterator[None]:
     """The data folder of a node lies in the synced folder."""
     data = me.at("data.aeorsync")
     open_repository(data, 9).close()
-    DataFolder(data).save_signing_key(DataFolder.fresh_key())
+    DataFolder(data).save_signing_key(DataFolder.generate_signing_key())
     world.log.append(f"{me.name} starts a node in the folder")
     me.hidden += ("data.aeorsync/",)
     world.sync(me)
