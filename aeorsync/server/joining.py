@@ -192,7 +192,7 @@ class Joiner:
                 "an AeorDB node does not support start_time; nothing was changed on this node"
             )
         granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
-        await bridge.run(folder.grant, granted)
+        await bridge.run(folder.save_granted_join, granted)
         self._has_joined = True
         # A readiness check after the response must not reach the instance that is stopping.
         self.gate.close()

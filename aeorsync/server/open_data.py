@@ -173,7 +173,7 @@ async def _open_folder(
             await bridge.run(repository.close)
             raise
     if granted is not None:
-        await bridge.run(folder.grant, granted)
+        await bridge.run(folder.save_granted_join, granted)
     return repository, keys
 
 

@@ -256,7 +256,7 @@ class DataFolder:
         """Replace the signing key; durable on return."""
         write_once(self.path / "signing.key", key.to_file().encode(), mode=0o600)
 
-    def grant(self, join: GrantedJoin) -> None:
+    def save_granted_join(self, join: GrantedJoin) -> None:
         """Save a granted join until it is finished; durable on return."""
         write_once(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
 

@@ -18,7 +18,7 @@ async def nobody() -> None:
 def test_restart_with_the_old_join_address_does_not_rejoin_the_old_cluster(tmp_path: Path) -> None:
     folder, repository = DataFolder(tmp_path), memory_repository()
     key = SigningKey(b"k" * 32).to_text()
-    folder.grant(GrantedJoin("http://there", 2, key, settled="http://former"))
+    folder.save_granted_join(GrantedJoin("http://there", 2, key, settled="http://former"))
     settings = load({"join": "http://former", "join_token": "x"}, {})
     assert run(join_existing(settings, folder, repository, None, dial, nobody)) is None
     repository.close()

@@ -80,7 +80,7 @@ def test_replacing_a_key_requires_confirmation(key: Call, folder: DataFolder, fi
 def test_import_lists_what_becomes_invalid_and_cancels_a_pending_join(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
-    folder.grant(GrantedJoin("http://a:1", 5, OLD.to_text()))
+    folder.save_granted_join(GrantedJoin("http://a:1", 5, OLD.to_text()))
     said = key("import", file, "-D", folder.path, "-y").out
     assert all(word in said for word in ("tokens", "ETags", "bases", "connections"))
     assert folder.granted() is None
