@@ -165,7 +165,7 @@ async def complete_pending_join(
     folder: DataFolder, member: Member, data: OpenedData, bus: Bus[Committed]
 ) -> None:
     """Connect to the node that admitted this node to its cluster, if a join is pending."""
-    granted = await bridge.run(folder.granted)
+    granted = await bridge.run(folder.read_granted_join)
     if granted is None:
         return
     # An AeorDB node is not a member and acknowledges nothing. The peer connection learns its id

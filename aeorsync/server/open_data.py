@@ -248,7 +248,7 @@ async def request_admission(
 
 def _has_joined(folder: DataFolder, repository: Repository, address: str) -> bool:
     """Whether this node already belongs to the cluster that it joined at this address."""
-    granted = folder.granted()
+    granted = folder.read_granted_join()
     if granted is not None:
         return address in {granted.address, granted.settled}
     if not folder.has_key:
@@ -290,7 +290,7 @@ def load_or_create_identity(
 def _load_keys(
     settings: Settings, folder: DataFolder, repository: Repository, keys: IdentityKeys | None
 ) -> OpenedData:
-    granted = folder.granted()
+    granted = folder.read_granted_join()
     joined = None if granted is None else granted.address
     shares_keys = keys is None and not (granted and granted.is_foreign)
     if granted is not None:

@@ -260,7 +260,7 @@ class DataFolder:
         """Save a granted join until it is finished; durable on return."""
         write_once(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
 
-    def granted(self) -> GrantedJoin | None:
+    def read_granted_join(self) -> GrantedJoin | None:
         """Return the granted join that is not finished yet, or None."""
         path = self.path / "join.json"
         try:

@@ -353,7 +353,7 @@ def test_a_signing_key_of_an_older_version_is_read_and_another_one_may_be_import
 def test_a_damaged_grant_says_to_join_again(tmp_path: Path, body: bytes) -> None:
     (tmp_path / "join.json").write_bytes(body)
     with pytest.raises(StartupError, match="remove it, and join again") as refused:
-        DataFolder(tmp_path).granted()
+        DataFolder(tmp_path).read_granted_join()
     assert refused.value.exit_code == 5
 
 

@@ -33,7 +33,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
     storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
     folder.check_initialized()
-    if folder.granted() is not None:
+    if folder.read_granted_join() is not None:
         text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
         raise StartupError(text, Exit.DATA_UNUSABLE)
     with _map_exit_codes():

@@ -83,7 +83,7 @@ def test_import_lists_what_becomes_invalid_and_cancels_a_pending_join(
     folder.save_granted_join(GrantedJoin("http://a:1", 5, OLD.to_text()))
     said = key("import", file, "-D", folder.path, "-y").out
     assert all(word in said for word in ("tokens", "ETags", "bases", "connections"))
-    assert folder.granted() is None
+    assert folder.read_granted_join() is None
 
 
 def test_importing_the_same_key_needs_no_confirmation(

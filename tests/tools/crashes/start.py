@@ -140,7 +140,7 @@ class StartStory:
     def _finish(self, data: OpenedData, base: Path) -> None:
         """Carry out a join that was granted, and forget the shown key, as the server does."""
         folder = DataFolder(base / "data")
-        granted = folder.granted()
+        granted = folder.read_granted_join()
         if granted is not None:
             data.repository.set_note("joined", granted.address, fingerprint(data.key))
             folder.forget_grant()
@@ -148,7 +148,7 @@ class StartStory:
 
     def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
         is_joined = data.repository.note("joined", _MEMBER) == fingerprint(data.key)
-        is_done = DataFolder(base / "data").granted() is None
+        is_done = DataFolder(base / "data").read_granted_join() is None
         return Told(data.repository.head.node, data.key.to_text(), root, is_joined and is_done)
 
 
