@@ -179,7 +179,7 @@ async def complete_pending_join(
         key_fingerprint = fingerprint(data.key)
         for address in filter(None, (granted.address, granted.settled)):
             await bridge.run(JOINED.at(address).write, data.repository, key_fingerprint)
-        await bridge.run(folder.forget_grant)
+        await bridge.run(folder.remove_granted_join)
         # The cluster's API keys arrive with the first entries; before that, no login works here.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FIRST_API_KEYS_TIMEOUT_S):

@@ -277,7 +277,7 @@ class DataFolder:
             raise _unusable_data_error(text) from error
         return granted
 
-    def forget_grant(self) -> None:
+    def remove_granted_join(self) -> None:
         """Remove the granted join, which is finished; durable on return."""
         (self.path / "join.json").unlink(missing_ok=True)
         sync_folder(self.path)

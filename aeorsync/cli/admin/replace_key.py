@@ -67,7 +67,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         root_key = None
         if file is None:
             # Otherwise an unfinished join would restore the key of that cluster at the next start.
-            folder.forget_grant()
+            folder.remove_granted_join()
             folder.save_signing_key(key)
         else:
             root_key = _save_key_in_identity_file(file, key)

@@ -35,7 +35,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     The key is replaced first: a node that is interrupted and still has the old one would be linked
     again by the mesh. Calling this again completes it.
     """
-    folder.forget_grant()
+    folder.remove_granted_join()
     key = leave_key(folder, repository)
     book = LinkStore(repository)
     for link in book.links():

@@ -143,7 +143,7 @@ class StartStory:
         granted = folder.read_granted_join()
         if granted is not None:
             data.repository.set_note("joined", granted.address, fingerprint(data.key))
-            folder.forget_grant()
+            folder.remove_granted_join()
         folder.remove_unshown_key()
 
     def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
