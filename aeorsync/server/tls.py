@@ -56,7 +56,7 @@ class NodeTls:
         # Imported late because it is slow to load, like the CA module.
         from aeorsync.server.certificate import OwnCertificate  # noqa: PLC0415
 
-        file = DataFolder(self._settings.data).certificate
+        file = DataFolder(self._settings.data).certificate_path
         self._own_certificate = OwnCertificate(
             file, authority, roster.node_id, called, wall, self._install_certificate
         )
@@ -71,7 +71,7 @@ class NodeTls:
         would fail.
         """
         if self._context is not None:
-            self._context.load_cert_chain(DataFolder(self._settings.data).certificate)
+            self._context.load_cert_chain(DataFolder(self._settings.data).certificate_path)
         try:
             self._reject_revoked(serial)
         except RevokedError as error:

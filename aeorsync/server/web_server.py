@@ -177,7 +177,7 @@ def _auto_tls_context_factory(settings: Settings) -> Callable[[object, object], 
     def make(_config: object, _default: object) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         with contextlib.suppress(OSError):
-            context.load_cert_chain(DataFolder(settings.data).certificate)
+            context.load_cert_chain(DataFolder(settings.data).certificate_path)
         return context
 
     return make

@@ -118,7 +118,7 @@ class DataFolder:
             sync_folder(self.path)
 
     @property
-    def certificate(self) -> Path:
+    def certificate_path(self) -> Path:
         """The file with the certificate that the node generated for itself."""
         return self.path / "node.pem"
 
