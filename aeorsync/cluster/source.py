@@ -142,7 +142,7 @@ class ContentFetcher:
 
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
-        has_room = self._repository.borrowed.room > _MIN_PREFETCH_SPACE
+        has_room = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
         fresh = await self._unrequested([*names, *ahead[:_WINDOW]] if has_room else names)
         is_begun = not any(name in names for name in fresh)
         if not is_begun:
@@ -159,7 +159,7 @@ class ContentFetcher:
 
     async def _prefetch(self, names: Sequence[bytes]) -> None:
         """Prefetch chunks for as long as the reader continues and there is free space."""
-        borrowed = self._repository.borrowed
+        borrowed = self._repository.chunk_source
         for at in range(_WINDOW, len(names), _WINDOW // 2):
             middle = names[at - _WINDOW // 2]
             try:
@@ -184,7 +184,7 @@ class ContentFetcher:
 
     def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository
-        lacking = repository.borrowed.lacking(names)
+        lacking = repository.chunk_source.lacking(names)
         missing = repository.missing(lacking) if lacking else ()
         is_limited = repository.placement.is_limited
         lost = LOST.all(repository) if missing and is_limited else {}
@@ -239,7 +239,7 @@ class ContentFetcher:
         self, remote: PeerClient, waiting: _Waiting, kept: Collection[bytes]
     ) -> None:
         """Request all outstanding chunks from one node."""
-        borrowed = self._repository.borrowed
+        borrowed = self._repository.chunk_source
 
         async def take(whole: list[StoredChunk]) -> None:
             # The reader verifies them, and then sends them while they are in the CPU cache.

@@ -44,8 +44,8 @@ class PlainRepository:
         refuse_moved(store)  # only now, when a move can no longer start
         self._cache = NodeCache(store)
         # The chunks of the store, plus chunks borrowed from other nodes for reading.
-        self.borrowed = BorrowedChunks(store)
-        self._reader = FileReader(self.borrowed, lambda: placement().is_limited)
+        self.chunk_source = BorrowedChunks(store)
+        self._reader = FileReader(self.chunk_source, lambda: placement().is_limited)
         self._writer = Writer(store, self._cache, wall, placement, keeps_versions_s)
         # Methods delegated to the writer, and documented there.
         self.commit = self._writer.submit

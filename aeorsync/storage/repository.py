@@ -90,7 +90,7 @@ class Repository(PlainRepository):
         self.references = self._reader.references
         self.plain_chunk = self._reader.chunk
         self.check_content = self._reader.check_content
-        self.stored_chunks = self.borrowed.chunks
+        self.stored_chunks = self.chunk_source.chunks
 
     def keeps_versions_s(self, path: TreePath) -> int:
         """Return the retention period in seconds for a path's replaced versions, or 0.

@@ -170,7 +170,7 @@ async def test_chunks_from_a_broken_connection_are_used_and_the_next_peer_sends_
                 borrower.fetch_chunks([second]), borrower.fetch_chunks([first, second])
             )
         )
-    assert {one.id for one in ours.borrowed.chunks([first, second])} == {first, second}
+    assert {one.id for one in ours.chunk_source.chunks([first, second])} == {first, second}
 
 
 async def test_read_ahead_prefetches_a_bounded_number_of_chunks(
@@ -182,7 +182,7 @@ async def test_read_ahead_prefetches_a_bounded_number_of_chunks(
         await asyncio.sleep(0.05)
         asked = lender.asked
         assert asked < 300
-        ours.borrowed.chunks(names[:200])
+        ours.chunk_source.chunks(names[:200])
         await until(lambda: lender.asked > asked)
 
 

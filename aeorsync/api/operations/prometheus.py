@@ -229,7 +229,7 @@ def _placement_families(moves: Moves, repository: Repository) -> Iterator[Metric
     yield _gauge(
         "placement_spare_bytes", "Size of the files that belong on other nodes.", moves.spare_bytes
     )
-    size = repository.borrowed.size
+    size = repository.chunk_source.size
     yield _gauge(
         "placement_borrowed_bytes", "Bytes from other nodes held in memory for readers.", size
     )

@@ -87,7 +87,7 @@ def read_record(
         return None
     # All nodes store all records, so a missing chunk is lost. `PlainRepository.read` would consult
     # the policies about it, which would recurse while the policies are being read.
-    reader = FileReader(repository.borrowed)
+    reader = FileReader(repository.chunk_source)
     try:
         return parse(b"".join(reader.read(content)))
     except AeorError:

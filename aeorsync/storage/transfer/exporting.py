@@ -240,7 +240,7 @@ class _ExportSource:
 
     def _read_borrowed_chunk(self, name: bytes) -> list[StoredChunk]:
         """Return a chunk from another node, retrying once if it arrived damaged."""
-        borrowed = self.repository.borrowed
+        borrowed = self.repository.chunk_source
         found = borrowed.chunks([name])
         if found and not is_sound(found[0]):
             borrowed.quarantine([name])

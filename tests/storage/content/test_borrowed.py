@@ -22,13 +22,13 @@ def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
         next(node.read(content))
     needed = {*lost.value.chunks, *lost.value.ahead}
     assert lost.value.chunks < needed == {name for _, name, _ in other.references(content)}
-    node.borrowed.borrow(other.stored_chunks([*needed]))
+    node.chunk_source.borrow(other.stored_chunks([*needed]))
     assert (b"".join(node.read(content)), held(node), LOST.all(node)) == (body, set(), {})
 
 
 def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(borrowed, "MAX_BORROWED", 30)
-    shelf = memory_repository().borrowed
+    shelf = memory_repository().chunk_source
     chunks = [StoredChunk(bytes([n]) * 32, 0, 10, b"x" * 10) for n in range(5)]
     shelf.borrow(chunks[:3])
     assert shelf.chunks([chunks[1].id]) == [chunks[1]]
@@ -44,9 +44,9 @@ def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
     reader.placement = Keeps()
     sound = StoredChunk(chunk_id(b"sound"), 0, 5, b"sound")
     damaged = StoredChunk(chunk_id(b"whole"), 0, 5, b"wrong")
-    reader.borrowed.borrow([sound, damaged])
-    reader.borrowed.quarantine([sound.id, damaged.id])
-    assert reader.borrowed.lacking([sound.id, damaged.id]) == [damaged.id]
-    assert reader.borrowed.size == 5
-    assert not reader.borrowed.were_damaged([sound.id])
-    assert reader.borrowed.were_damaged([sound.id, damaged.id])
+    reader.chunk_source.borrow([sound, damaged])
+    reader.chunk_source.quarantine([sound.id, damaged.id])
+    assert reader.chunk_source.lacking([sound.id, damaged.id]) == [damaged.id]
+    assert reader.chunk_source.size == 5
+    assert not reader.chunk_source.were_damaged([sound.id])
+    assert reader.chunk_source.were_damaged([sound.id, damaged.id])
