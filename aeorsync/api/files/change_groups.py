@@ -89,7 +89,7 @@ async def prepare_if_large(
 
     def prepare() -> Callable[[Draft], T]:
         call.memory.reserve(_ENTRY_COST * count(_MAX_CHARGED_ENTRIES))
-        return repository.run_apart(operation, call.intent)
+        return repository.run_detached(operation, call.intent)
 
     if not call.node.is_current_tree or await bridge.run(count, limit + 1) <= limit:
         return operation

@@ -252,7 +252,7 @@ async def restore_at(
         all_of_it = _in_order([*restored, *unknown])
         return json_response(build_reply(all_of_it, all_of_it, before, _MAX_LISTED))
 
-    ready = await call.run_queued(partial(node.repository.run_apart, operation, call.intent))
+    ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
 
 

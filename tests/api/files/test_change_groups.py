@@ -90,7 +90,7 @@ def test_repeated_copies_of_a_large_directory_stay_out_of_the_writer_thread(
 
 def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: Browser) -> None:
     make_directory(call, "/d", LARGE)
-    running, counts, run_apart = [], [], call.repository.run_apart
+    running, counts, run_apart = [], [], call.repository.run_detached
 
     def counted(*arguments: Any) -> Any:
         running.append(None)
@@ -105,7 +105,7 @@ def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: 
         replies = await asyncio.gather(*(call.client.post("/files/copy", json=b) for b in bodies))
         return [reply.status_code for reply in replies]
 
-    with patch.object(call.repository, "run_apart", counted):
+    with patch.object(call.repository, "run_detached", counted):
         assert call.run(copy_all()) == [200] * 5
     assert max(counts) <= MAX_CONCURRENT_WALKS
 

@@ -66,7 +66,7 @@ MOVING = partial(rename, path="/docs", to="/moved")
 def ready(node: Repository) -> Callable[[Draft], object]:
     """Return a prepared but uncommitted move of a folder with three files."""
     put_many(node, ["/docs/a", "/docs/b", "/docs/sub/c", "/other"])
-    return node.run_apart(MOVING)
+    return node.run_detached(MOVING)
 
 
 def known_dots(node: Repository) -> list[Dot]:
@@ -99,7 +99,7 @@ def test_prepared_move_fails_if_the_target_was_created_meanwhile(
 
 
 def test_operation_that_failed_in_preparation_is_retried_at_commit(node: Repository) -> None:
-    ready = node.run_apart(MOVING)
+    ready = node.run_detached(MOVING)
     put(node, "/docs/a", b"x")
     do(node, ready)
     assert files(node) == {"/moved/a": b"x"}
@@ -151,7 +151,7 @@ def test_prepared_operations_use_unique_known_dots(node: Repository, ready: Call
     put(node, "/other", b"later")
     assert len(dict(known_dots(node))) > 1
     first, second = (
-        node.run_apart(partial(copy, path="/moved", folder=to)) for to in ("/1", "/2")
+        node.run_detached(partial(copy, path="/moved", folder=to)) for to in ("/1", "/2")
     )
     do(node, second)
     do(node, first)
@@ -163,12 +163,12 @@ def test_repeated_folder_moves_do_not_grow_version_vectors(
 ) -> None:
     put_many(node, ["/a/x"])
     for source, target in [("/a", "/b"), ("/b", "/a")] * 5:
-        overtaken = node.run_apart(partial(rename, path=source, to=target))
-        node.run_apart(partial(rename, path="/c", to=target))  # refused
+        overtaken = node.run_detached(partial(rename, path=source, to=target))
+        node.run_detached(partial(rename, path="/c", to=target))  # refused
         put(node, f"{source}/x", b"newer")
         do(node, overtaken)
-        do(node, node.run_apart(partial(rename, path=target, to="/c")))
-        do(node, node.run_apart(partial(rename, path="/c", to=target)))
+        do(node, node.run_detached(partial(rename, path=target, to="/c")))
+        do(node, node.run_detached(partial(rename, path="/c", to=target)))
     assert len(entry_at(node, "/a/x").context) <= 3
 
 
@@ -191,7 +191,7 @@ def test_prepared_operation_gives_the_same_result_as_serial_execution(
         for one in (apart, plain):
             put_many(one, ["/a/x/z", "/b/x"])
             _outcomes(one, *before)
-        ready = apart.run_apart(long, BY)
+        ready = apart.run_detached(long, BY)
         assert _outcomes(apart, *meanwhile, ready) == _outcomes(plain, *meanwhile, long)
         assert _listing(apart) == _listing(plain)
 
@@ -219,7 +219,7 @@ def test_commit_of_a_prepared_move_does_no_per_file_work(
     node: Repository,
 ) -> None:
     put_many(node, [f"/docs/{number}" for number in range(1000)])
-    ready, asked = node.run_apart(MOVING), list[str]()
+    ready, asked = node.run_detached(MOVING), list[str]()
     put(node, "/moved beside", b"x")
     with patch.object(merkle, "is_boundary", wraps=merkle.is_boundary) as cuts:
         node.commit(ready, Intent(refusal=asked.append, is_alike=lambda: True)).result(30)
