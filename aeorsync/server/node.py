@@ -330,9 +330,9 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
 def _register_commit_listeners(data: OpenedData) -> tuple[Bus[Committed], Counters]:
     """Register and return the commit listeners: the event bus and the counters."""
     bus: Bus[Committed] = Bus()
-    data.repository.listen(bus.publish_threadsafe)
+    data.repository.add_commit_listener(bus.publish_threadsafe)
     counters = Counters()
-    data.repository.listen(counters.record_commit)
+    data.repository.add_commit_listener(counters.record_commit)
     return bus, counters
 
 

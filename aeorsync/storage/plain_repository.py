@@ -51,7 +51,7 @@ class PlainRepository:
         self.commit = self._writer.submit
         self.dry_run = self._writer.dry_run
         self.run_detached = self._writer.run_apart
-        self.listen = self._writer.listen
+        self.add_commit_listener = self._writer.listen
         self.follow = self._writer.follow
         self.follow_private_folders = self._writer.follow_private_folders
 

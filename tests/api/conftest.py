@@ -255,7 +255,7 @@ async def running(
     clock = wall or FakeClock(1_800_000_000_000)
     repository = repository or open_repository(folder, wall=clock)
     bus: Bus[Committed] = Bus()
-    repository.listen(bus.publish_threadsafe)
+    repository.add_commit_listener(bus.publish_threadsafe)
     if member is None:
         member = NoMember()
         member.roles = Roles(repository)

@@ -39,7 +39,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 def made(kept: Kept, folder: Path) -> Search:
     bus: Bus[Committed] = Bus()
-    kept.repository.listen(bus.publish_threadsafe)
+    kept.repository.add_commit_listener(bus.publish_threadsafe)
     return Search(kept.repository, bus, kept.clock, folder)
 
 

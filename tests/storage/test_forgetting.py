@@ -34,7 +34,7 @@ def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) ->
     with closing(open_repository(tmp_path)) as node:
         grave, told = buried(node), []
         put(node, "/kept", b"1")
-        node.listen(told.append)
+        node.add_commit_listener(told.append)
         before = node.head
         assert node.forget([grave]).result(30) == 1
         assert (node.head.root, node.head.seq, node.head.n) == (before.root, before.seq, before.n)

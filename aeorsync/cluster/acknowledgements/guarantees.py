@@ -85,7 +85,7 @@ class Guarantees:
             self.acknowledged,
         )
         self._times = CommitTimes(context.wall, context.repository.head.seq)
-        self._repository.listen(self._times.record_commit)
+        self._repository.add_commit_listener(self._times.record_commit)
 
     def _is_receiving(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
         """Return whether a peer is currently receiving changes, by pull or by push."""

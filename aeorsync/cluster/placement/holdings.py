@@ -85,7 +85,7 @@ class Holdings:
         # Deleted files and old versions that a node should store but could not obtain, according
         # to the latest responses.
         self.lost: set[SurplusFile] = set()
-        repository.listen(self._on_commit)
+        repository.add_commit_listener(self._on_commit)
 
     def _on_commit(self, committed: Committed) -> None:
         """In the writer thread: note that a file was written here that belongs elsewhere."""

@@ -245,7 +245,7 @@ def test_reads_share_one_commit_and_change_no_file(call: Browser, dav: Dav) -> N
     for path in paths:
         put(call, path)
     before, commits = call.repository.head, []
-    call.repository.listen(commits.append)
+    call.repository.add_commit_listener(commits.append)
     for _ in range(2):
         for path in paths:
             dav("GET", path)

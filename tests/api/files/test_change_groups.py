@@ -121,6 +121,6 @@ def test_directories_that_moves_create_count_towards_the_size_of_a_commit(call: 
     make_directory(call, "/d", 3)
     moves = [{"op": "move", "path": f"/d/{n}", "to": f"/{n}" + "/a" * 600} for n in range(3)]
     sizes: list[int] = []
-    call.repository.listen(lambda committed: sizes.append(len(committed.changes)))
+    call.repository.add_commit_listener(lambda committed: sizes.append(len(committed.changes)))
     assert statuses(call, *moves) == [200] * 3
     assert max(sizes) < LARGE

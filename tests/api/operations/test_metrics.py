@@ -73,7 +73,7 @@ def call(start: Start, links: Links) -> Browser:
     call = start(member=links, sync_stats=SyncStats(SyncHistory(None), FakeClock()))
     guarantees = call.here.node.member.guarantees
     guarantees.writers, guarantees.progress = SimpleNamespace(waiting=["a client"]), links.progress
-    call.repository.listen(call.here.node.counters.record_commit)
+    call.repository.add_commit_listener(call.here.node.counters.record_commit)
     return call
 
 

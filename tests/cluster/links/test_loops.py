@@ -42,7 +42,7 @@ def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
 async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[Link]:
     """Run an active peer connection that is notified of local commits."""
     with closing(Bus[Committed]()) as commits:
-        ours.listen(commits.publish_threadsafe)
+        ours.add_commit_listener(commits.publish_threadsafe)
         async with linked(ours, peer, commits=commits, **terms) as link:
             await until(lambda: link.is_active)
             yield link

@@ -238,7 +238,7 @@ def test_replacing_rename_or_copy_is_a_single_commit(node: Repository, operation
     for path in ("/d/a", "/d/e/b", "/x/y/c", "/f"):
         put(node, path, path.encode())
     made: list[object] = []
-    node.listen(made.append)
+    node.add_commit_listener(made.append)
     with pytest.raises(ConflictError):
         do(node, operation, "/d", "/x")
     do(node, operation, "/d", "/x", replaces=True)

@@ -23,7 +23,7 @@ def write(process: Repository, name: str) -> None:
 def test_writes_of_all_processes_appear_once_in_a_single_feed(place: Place) -> None:
     processes, heard = [place.process() for _ in range(3)], list[int]()
     last = processes[-1]
-    last.listen(lambda one: heard.extend(change.seq for change in one.changes))
+    last.add_commit_listener(lambda one: heard.extend(change.seq for change in one.changes))
     names = [f"/{at % 4}/{at}" for at in range(36)]
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(write, processes * 12, names))
@@ -54,7 +54,7 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
 
 def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
     one, other, heard = place.process(), place.process(), list[bytes]()
-    other.listen(lambda committed: heard.extend(row.key for row in committed.changes))
+    other.add_commit_listener(lambda committed: heard.extend(row.key for row in committed.changes))
     other.recheck_trees().result()  # its initial recheck would also pick up a write
     for name in ("/0", "/1", "/2"):
         write(one, name)

@@ -146,7 +146,7 @@ class Server:
 
     async def _sync(self, base: Path) -> Outcome:
         repository = Repository(self.store, self.wall)
-        repository.listen(self.listener)
+        repository.add_commit_listener(self.listener)
         async with running(base, wall=self.wall, repository=repository) as node:
             token = node.token
             transport = httpx.ASGITransport(node.app)

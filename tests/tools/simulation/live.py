@@ -67,7 +67,7 @@ class Live:
         """Run, as `server` does it."""
         node, wall = self.node, self.node.clock
         bus: Bus[Committed] = Bus()
-        node.repository.listen(bus.publish_threadsafe)
+        node.repository.add_commit_listener(bus.publish_threadsafe)
         tally = SyncStats(wall=wall)
         tally.listen(lambda: bus.publish(Committed(node.repository.head, ())))
         member = Member(
