@@ -103,7 +103,7 @@ class Authenticator:
         self._cache = _AuthCache()
         self._generation = 0
         node.repository.follow(self._invalidate_cache, SYSTEM)
-        node.repository.follow_private_folders(
+        node.repository.watch_private_folders(
             self._invalidate_cache
         )  # rules also grant their stores
 

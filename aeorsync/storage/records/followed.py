@@ -42,7 +42,7 @@ class FollowedRecords(Generic[T]):
         self._known = (0, none)
         repository.follow(self._on_change, folder, *also)
         if private_folders:
-            repository.follow_private_folders(self._on_change)
+            repository.watch_private_folders(self._on_change)
         self.now()
 
     @property
