@@ -112,9 +112,9 @@ class PlainRepository:
         A database restored from a backup reuses sequence numbers for different changes. The epochs
         identify which numbers this database issued.
         """
-        return self.has_given_out(epoch, seq) and self.reaches_back_to(seq)
+        return self.has_issued_seq(epoch, seq) and self.reaches_back_to(seq)
 
-    def has_given_out(self, epoch: int, seq: int) -> bool:
+    def has_issued_seq(self, epoch: int, seq: int) -> bool:
         """Whether this database holds the change that had the number ``seq`` in ``epoch``."""
         epochs = self._store.epochs
         ends = [first - 1 for _, first in epochs[1:]] + [self.head.seq]

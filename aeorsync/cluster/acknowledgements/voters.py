@@ -236,7 +236,7 @@ class Positions:
         cursor = None if text is None else parse_cursor(text, mark)
         if cursor is None or cursor.phase is not Phase.FEED:
             return 0
-        return cursor.seq if self._repository.has_given_out(cursor.epoch, cursor.seq) else None
+        return cursor.seq if self._repository.has_issued_seq(cursor.epoch, cursor.seq) else None
 
     def is_ahead(self, taken: Taken, mark: str) -> bool:
         """Whether a peer acknowledged changes that this node lost by being restored."""

@@ -62,7 +62,7 @@ def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
         other.catch_up()
         assert name in files(other)
     assert heard == [b"0", b"1", b"2"]
-    assert other.has_given_out(one.epoch, one.head.seq)
+    assert other.has_issued_seq(one.epoch, one.head.seq)
     assert other.epoch == one.epoch
 
 

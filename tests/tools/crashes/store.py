@@ -160,7 +160,7 @@ class StoreStory:
                 found, moment.allowed
             )
             for seen in moment.past:
-                assert repository.has_given_out(*seen.place)
+                assert repository.has_issued_seq(*seen.place)
             _require_sound(repository)
             with_all = set().union(*(seen.dots for seen in moment.past))
             version = put(repository, "/after", b"it goes on")
