@@ -101,7 +101,7 @@ class ReadableChunks:
         """Update the temporary database to the current head, and return it."""
         with self._repository.view() as view:
             seq = view.head.seq
-            can_follow = self._base is not None and self._repository.reaches_back_to(self._seq)
+            can_follow = self._base is not None and self._repository.has_changes_after(self._seq)
             try:
                 if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
                     self._close_database()

@@ -112,7 +112,7 @@ class PlainRepository:
         A database restored from a backup reuses sequence numbers for different changes. The epochs
         identify which numbers this database issued.
         """
-        return self.has_issued_seq(epoch, seq) and self.reaches_back_to(seq)
+        return self.has_issued_seq(epoch, seq) and self.has_changes_after(seq)
 
     def has_issued_seq(self, epoch: int, seq: int) -> bool:
         """Whether this database holds the change that had the number ``seq`` in ``epoch``."""
@@ -121,7 +121,7 @@ class PlainRepository:
         given_out = dict(zip((known for known, _ in epochs), ends, strict=True))
         return seq <= given_out.get(epoch, -1)
 
-    def reaches_back_to(self, seq: int) -> bool:
+    def has_changes_after(self, seq: int) -> bool:
         """Whether the feed still holds every row after ``seq``."""
         return self._store.first_seq() - 1 <= seq <= self.head.seq
 

@@ -384,6 +384,6 @@ def test_repair_fixes_damaged_feed_roots_and_node_rows(
     assert verify(repository, repair=True).count == 0
     assert verify(repository).count == 0
     assert files(repository) == sound[1]
-    assert not repository.reaches_back_to(5)
+    assert not repository.has_changes_after(5)
     put(repository, "/after", b"it goes on")
     repository.close()

@@ -336,7 +336,7 @@ def _parse_position(
         return FeedPosition(token, exact=False)
     if len(since) == 2 * HASH_SIZE:
         seq = repository.seq_of_root(bytes.fromhex(since))
-        if seq is not None and repository.reaches_back_to(seq):
+        if seq is not None and repository.has_changes_after(seq):
             return FeedPosition(Cursor(repository.epoch, seq), exact=True)
     return None
 

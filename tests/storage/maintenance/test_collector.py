@@ -313,7 +313,7 @@ def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: 
     with patch.object(collector, "FEED_ROWS", 10):
         collect(node, clock)
     assert (node.store.first_seq(), node.seq_of_root(root)) == (21, None)
-    assert (node.reaches_back_to(19), node.reaches_back_to(20)) == (False, True)
+    assert (node.has_changes_after(19), node.has_changes_after(20)) == (False, True)
     assert [change.seq for change in node.changes(20, 100)] == list(range(21, 31))
 
 
