@@ -77,7 +77,7 @@ class PlainRepository:
 
     # Writing
 
-    def upload(self, *, is_ours: bool = False) -> Upload:
+    def begin_upload(self, *, is_ours: bool = False) -> Upload:
         """Start storing a file; the caller commits the content that ``finish`` returns."""
         return Upload(
             self._store,
@@ -87,7 +87,7 @@ class PlainRepository:
 
     def store_small(self, data: bytes, *, is_ours: bool = True) -> Content:
         """Store a file whose bytes are all in memory; see `upload`."""
-        upload = self.upload(is_ours=is_ours)
+        upload = self.begin_upload(is_ours=is_ours)
         upload.feed(data)
         return upload.finish()
 

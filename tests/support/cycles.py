@@ -25,7 +25,7 @@ def cycle(target: Repository, peer: FakePeer, ahead: str | None = None, **link: 
 
 def put_large(repository: Repository, path: str, data: bytes) -> None:
     """Write a file of many chunks and wait until it is durable."""
-    upload = repository.upload()
+    upload = repository.begin_upload()
     upload.feed(data)
     file = FileState(upload.finish(), "application/octet-stream")
     repository.commit(lambda draft: put_file(draft, parse(path), file)).result(timeout=30)

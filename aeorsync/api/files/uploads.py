@@ -288,7 +288,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
         return head, lambda: repository.store_small(head, is_ours=False)
-    content = await _store_streamed_body(repository.upload(), head, body, call.memory)
+    content = await _store_streamed_body(repository.begin_upload(), head, body, call.memory)
     call.add_to_digest(content.hash)
     return head, lambda: content
 

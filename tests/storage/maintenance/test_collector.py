@@ -343,7 +343,7 @@ def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
 ) -> None:
     leave(node)
     clock.now += 10 * GRACE_MS
-    upload = node.upload()
+    upload = node.begin_upload()
     upload.feed(GARBAGE)
     file = FileState(upload.finish(), "text/plain")
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1

@@ -62,7 +62,7 @@ def world(tmp_path: Path, place: Place) -> World:
 @patch.object(manifest, "INLINE", 2)  # the list of its chunks is a chunk, too
 def save(repository: Repository, body: bytes = FILM) -> None:
     """Upload and commit ``/film`` as the API does."""
-    upload = repository.upload()
+    upload = repository.begin_upload()
     for at in range(0, len(body), 1 << 18):
         upload.feed(body[at : at + (1 << 18)])
     do(repository, put_file, "/film", FileState(upload.finish(), "video/mp4"))
