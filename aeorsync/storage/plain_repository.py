@@ -85,7 +85,7 @@ class PlainRepository:
             self._space_checker(is_ours=is_ours),
         )
 
-    def store_small(self, data: bytes, *, is_ours: bool = True) -> Content:
+    def store_bytes(self, data: bytes, *, is_ours: bool = True) -> Content:
         """Store a file whose bytes are all in memory; see `upload`."""
         upload = self.begin_upload(is_ours=is_ours)
         upload.feed(data)

@@ -122,7 +122,7 @@ class Desk:
         self.run = runner.run
         repository = here.node.repository
         texts = (b"a.txt", b"b", b"d/x", b"d/y/z", b"gone", b"one", b"other")
-        CONTENTS.update((text, repository.store_small(text)) for text in texts)
+        CONTENTS.update((text, repository.store_bytes(text)) for text in texts)
         self._built = (b"", b"", 0)
         self.reset()
         self.reset_versions()

@@ -38,7 +38,7 @@ def perform(repository: Repository, operation: Operation) -> None:
     """Apply an operation, or skip it if it is impossible in the current state."""
     word, text, number = operation
     path = parse(text, allow_system=True)
-    content = repository.store_small(b"%d" % number)
+    content = repository.store_bytes(b"%d" % number)
     acts: dict[str, Callable[[Draft], object]] = {
         "put": lambda draft: changes.put_file(
             draft, path, changes.FileState(content, "text/plain")

@@ -91,7 +91,7 @@ def test_ordinary_and_system_paths_are_not_listed_as_conflicts(
     put(call.repository, "/kept.txt", b"1")
     path = parse("/.aeordb-system/k", allow_system=True)
     for repository, text in ((call.repository, b"1"), (other, b"2")):
-        state = operations.FileState(repository.store_small(text), "text/plain")
+        state = operations.FileState(repository.store_bytes(text), "text/plain")
         repository.commit(partial(operations.put_file, path=path, file=state)).result()
     exchange(call.repository, other)
     assert [one.path for one in call.repository.conflicts()] == [path]

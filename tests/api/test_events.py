@@ -171,7 +171,7 @@ async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
 
 async def test_system_namespace_emits_no_events(there: Served) -> None:
     path = parse("/.aeordb-system/k", allow_system=True)
-    state = operations.FileState(there.repository.store_small(b"1"), "text/plain")
+    state = operations.FileState(there.repository.store_bytes(b"1"), "text/plain")
     async with there.listen(EVENTS) as stream:
         there.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
         there.repository.commit(lambda draft: operations.delete(draft, path)).result()

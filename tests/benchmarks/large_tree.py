@@ -43,7 +43,7 @@ def seed(folder: Path, entries: int) -> None:
     """Make a data folder with so many small files; faster than by HTTP, and the same on disk."""
     folder.mkdir()
     repository = Repository(EmbeddedStore(folder, first_head(1)), SystemClock())
-    state = FileState(repository.store_small(b"x" * 100), "text/plain")
+    state = FileState(repository.store_bytes(b"x" * 100), "text/plain")
 
     def put_group(draft: Draft, start: int) -> None:
         for number in range(start, min(start + _GROUP, entries)):

@@ -111,7 +111,7 @@ def make_texts(folder: Path, count: int) -> None:
     repository, words = Repository(EmbeddedStore(folder, first_head(1)), SystemClock()), Words()
     futures = []
     for number in range(count):
-        state = FileState(repository.store_small(words.draw(600).encode()), "text/plain")
+        state = FileState(repository.store_bytes(words.draw(600).encode()), "text/plain")
         path = parse(f"/texts/{number}.txt")
         futures.append(
             repository.commit(lambda draft, path=path, state=state: put_file(draft, path, state))

@@ -145,7 +145,7 @@ class Stages:
         repository = Repository(EmbeddedStore(root, first_head(1)), SystemClock())
 
         def store() -> list[FileState]:
-            return [FileState(repository.store_small(body), "text/plain") for body in bodies]
+            return [FileState(repository.store_bytes(body), "text/plain") for body in bodies]
 
         states = self._take("cut, hash, compress and store", store, 1)
 

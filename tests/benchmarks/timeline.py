@@ -48,7 +48,7 @@ def seed(data: Path, files: int) -> None:
 
     def commit(paths: list[str], text: str) -> None:
         clock.now += 1000
-        content = repository.store_small(text.encode())
+        content = repository.store_bytes(text.encode())
         repository.commit(partial(_write, paths=paths, content=content)).result()
 
     commit([f"/quiet/{number}" for number in range(_QUIET_FILES)], "quiet")

@@ -148,7 +148,7 @@ def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
 
 def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:
     """Write many small files in one commit."""
-    contents = {parse(path): repository.store_small(body) for path, body in bodies.items()}
+    contents = {parse(path): repository.store_bytes(body) for path, body in bodies.items()}
     repository.commit(
         lambda draft: [
             put_file(draft, path, FileState(content, "text/plain"))

@@ -88,9 +88,9 @@ def test_inline_chunk_that_belongs_to_no_file_is_discarded(
 def test_only_a_few_stored_small_files_count_as_complete(
     ours: Repository, theirs: Repository
 ) -> None:
-    here, large = ours.store_small(b"the same"), ours.store_small(noise(LARGEST_INLINE + 1))
+    here, large = ours.store_bytes(b"the same"), ours.store_bytes(noise(LARGEST_INLINE + 1))
     assert store_inline(ours, [here], []).is_all
-    for other in (large, theirs.store_small(b"not here"), replace(here, hash=bytes(32))):
+    for other in (large, theirs.store_bytes(b"not here"), replace(here, hash=bytes(32))):
         assert not store_inline(ours, [here, other], []).is_all
     # With many files, the missing chunks are looked up later in one batch.
     assert not store_inline(ours, [here] * 1000, []).is_all
@@ -99,7 +99,7 @@ def test_only_a_few_stored_small_files_count_as_complete(
 def test_all_inline_files_are_verified_however_many_there_are(
     ours: Repository, theirs: Repository
 ) -> None:
-    contents = [theirs.store_small(b"%d" % number) for number in range(8 * INLINE_FILE_LIMIT)]
+    contents = [theirs.store_bytes(b"%d" % number) for number in range(8 * INLINE_FILE_LIMIT)]
     assert store_inline(
         ours, contents, chunks_in(b"".join(inline_frames(theirs, contents)))
     ).is_all

@@ -69,7 +69,7 @@ def content(**changes: object) -> Content:
 
 def tell(liar: FakePeer, *lies: Item) -> None:
     """Make the peer send invalid entries around the valid ones, and store their content."""
-    liar.repository.store_small(b"bad")
+    liar.repository.store_bytes(b"bad")
     liar.items = lambda items: [*lies, *items, *lies]
 
 
@@ -163,7 +163,7 @@ def test_key_sent_twice_is_merged(ours: Repository, liar: FakePeer) -> None:
     first = item(b"twice", text=b"one")
     second = item(b"twice", text=b"two", n=2, incarnation=78)
     for text in (b"one", b"two"):
-        liar.repository.store_small(text)
+        liar.repository.store_bytes(text)
     liar.items = lambda items: [first, *items, second, first]
     report = cycle(ours, liar)
     assert not report.is_partial

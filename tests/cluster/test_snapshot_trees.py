@@ -38,7 +38,7 @@ def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def name_snapshot(repository: Repository, name: str, root: bytes) -> None:
     record = {"id": name, "name": name, "root": root.hex(), "created_at": 1}
-    file = FileState(repository.store_small(json.dumps(record).encode()), "application/json")
+    file = FileState(repository.store_bytes(json.dumps(record).encode()), "application/json")
     repository.commit(lambda draft: put_file(draft, join(SNAPSHOTS, f"{name}.json"), file)).result(
         30
     )

@@ -200,7 +200,7 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
     ours: Repository,
 ) -> None:
     lost, other, *_ = BODIES
-    ours.store_small(BODIES[lost])
+    ours.store_bytes(BODIES[lost])
     lose(ours.store, [lost])
     async with borrowing(ours, [Lender(lost, other)]) as borrower:
         assert await borrower.fetch_chunks([lost, other])

@@ -147,7 +147,7 @@ def peer_names() -> list[Name]:
 
 def test_names_from_a_peer_are_accepted_or_rejected_as_specified() -> None:
     ours, theirs = memory_repository(1), memory_repository(2)
-    theirs.store_small(BODY)
+    theirs.store_bytes(BODY)
     wanted = {"/" + name.text for name in peer_names() if name.verdict is Verdict.KEPT}
     peer = FakePeer(theirs, items=lambda _: [item_of(name) for name in peer_names()])
     report = cycle(ours, peer)

@@ -70,7 +70,7 @@ def put_with_manifest(node: Repository, path: str, data: bytes) -> None:
 
 def put_record(node: Repository, path: str, data: bytes) -> None:
     """Write a system record directly, as another program might."""
-    do(node, put_file, path, FileState(node.store_small(data), "application/json"))
+    do(node, put_file, path, FileState(node.store_bytes(data), "application/json"))
 
 
 def lose_record(node: Repository, folder: str) -> list[StoredChunk]:

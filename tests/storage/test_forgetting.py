@@ -73,7 +73,7 @@ def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
     node: Repository,
 ) -> None:
     key, entry = buried(node)
-    file = FileState(node.store_small(b"2"), "text/plain")
+    file = FileState(node.store_bytes(b"2"), "text/plain")
 
     def both(draft: Draft, path: str) -> None:
         assert draft.forget(key, entry)

@@ -56,7 +56,7 @@ def put(
     **state: object,
 ) -> Version:
     """Write a file and wait until it is durable; in a fork, ``store`` takes its bytes."""
-    content = (store or cast("Repository", tree)).store_small(data)
+    content = (store or cast("Repository", tree)).store_bytes(data)
     file = FileState(content, "text/plain", **state)  # type: ignore[arg-type]
     conditions = Conditions(base=base)
     future = tree.commit(lambda draft: put_file(draft, parse(path), file, conditions), by)
@@ -65,7 +65,7 @@ def put(
 
 def put_many(repository: Repository, names: list[str], text: bytes = b"x") -> None:
     """Write many files with the same text and wait until they are durable."""
-    content = repository.store_small(text)
+    content = repository.store_bytes(text)
 
     def operation(draft: Draft) -> None:
         for name in names:
@@ -138,6 +138,6 @@ def take_snapshot(repository: Repository, name: str) -> bytes:
     repository.store.keep_until(head.seq)
     root, graves = head.root.hex(), head.graves.hex()
     record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
-    content = repository.store_small(msgspec.json.encode(record))
+    content = repository.store_bytes(msgspec.json.encode(record))
     do(repository, put_file, record.path, FileState(content, "application/json"))
     return head.root

@@ -214,7 +214,7 @@ def _make_write_edit(
     repository: Repository, path: TreePath, seen: Vector, plain: bytes, at_s: int | None
 ) -> Edit:
     text = msgspec.json.format(plain, indent=2) + b"\n"
-    content = repository.store_small(text, is_ours=False)
+    content = repository.store_bytes(text, is_ours=False)
     mtime = at_s * 1_000_000_000 if at_s is not None and at_s > 0 else None
     state = FileState(content, "application/json", mtime=mtime)
     return lambda draft: put_file(draft, path, state, Conditions(base=seen))

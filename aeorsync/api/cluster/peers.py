@@ -226,7 +226,7 @@ async def _write_join_record(call: Call, record: JoinRecord) -> None:
     path = join(AUDIT, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
-    content = await bridge.run(repository.store_small, data)
+    content = await bridge.run(repository.store_bytes, data)
 
     def operation(draft: Draft) -> None:
         put_file(draft, path, FileState(content, "application/json"))

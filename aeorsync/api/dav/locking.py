@@ -140,7 +140,7 @@ def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
         return
     require_folder_above(draft, path)
     require_put(draft, path, call.caller.access)
-    content = call.node.repository.store_small(b"", is_ours=False)
+    content = call.node.repository.store_bytes(b"", is_ours=False)
     before, client = draft.entry(paths.to_key(path)), Client(call, draft)
     version = put_file(draft, path, FileState(content, content_type(None, paths.name(path), b"")))
     client.record_write(draft, path, version, before)

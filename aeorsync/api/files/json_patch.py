@@ -192,7 +192,7 @@ def _patch_and_store(
     merged = merge_patch(document, patch, depth)
     if len(merged) > limits.MAX_PATCH:
         raise TooLargeError(f"the document would be over {limits.MAX_PATCH} bytes")
-    return repository.store_small(merged, is_ours=False)
+    return repository.store_bytes(merged, is_ours=False)
 
 
 def _write_operation(

@@ -287,7 +287,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
     if body.is_ended and len(head) <= MAX_SMALL_BODY:
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
-        return head, lambda: repository.store_small(head, is_ours=False)
+        return head, lambda: repository.store_bytes(head, is_ours=False)
     content = await _store_streamed_body(repository.begin_upload(), head, body, call.memory)
     call.add_to_digest(content.hash)
     return head, lambda: content

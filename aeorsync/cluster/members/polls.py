@@ -248,7 +248,7 @@ class TombstonePolls:
         return found
 
     def _write(self, folder: TreePath, record: TombstoneQuery | TombstoneReplies) -> None:
-        content = self._repository.store_small(msgspec.msgpack.encode(record))
+        content = self._repository.store_bytes(msgspec.msgpack.encode(record))
         path, file = join(folder, str(self._node)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, file)).result()
 

@@ -96,7 +96,7 @@ def read_record(
 
 def put_record(repository: PlainRepository, draft: Draft, path: TreePath, json: bytes) -> None:
     """Write a record, replacing all its versions."""
-    put_file(draft, path, FileState(repository.store_small(json), "application/json"))
+    put_file(draft, path, FileState(repository.store_bytes(json), "application/json"))
 
 
 def delete_record(draft: Draft, path: TreePath) -> None:

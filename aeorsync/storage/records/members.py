@@ -173,12 +173,12 @@ class Members:
 
     def acknowledge(self, ack: Ack) -> None:
         """Publish this node's acknowledgement to all members; durable on return."""
-        content = self._repository.store_small(msgspec.msgpack.encode(ack))
+        content = self._repository.store_bytes(msgspec.msgpack.encode(ack))
         path, state = join(ACKS, str(ack.node_id)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, state)).result()
 
     def _store(self, record: _Record) -> FileState:
-        content = self._repository.store_small(msgspec.json.encode(record))
+        content = self._repository.store_bytes(msgspec.json.encode(record))
         return FileState(content, "application/json")
 
     def _membership(self, child: Child) -> Membership | None:

@@ -169,7 +169,7 @@ class NodeMetadataStore:
             return
         path = TreePath(f"{NODES}/{self._node_id}.json")
         with suppress(AeorError):
-            record = self._repository.store_small(msgspec.json.encode(facts))
+            record = self._repository.store_bytes(msgspec.json.encode(facts))
             state = FileState(record, "application/json")
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
             self.is_told = facts is self.own

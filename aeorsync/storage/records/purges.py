@@ -208,7 +208,7 @@ def purge_and_record(
     data = msgspec.msgpack.encode(record, order="deterministic")
     if len(data) > _MAX_RECORD:
         raise TooLargeError(f"{path} has too many files; nothing was removed. Purge it in parts")
-    content = repository.store_small(data)
+    content = repository.store_bytes(data)
     record_path = TreePath(join(PURGES, purge_id) + path)
     # Parent folders would be separate records, which could reveal more than a filter allows.
     put_file(draft, record_path, FileState(content, "application/msgpack"), has_folder=True)
@@ -223,7 +223,7 @@ def changed_since(path: TreePath) -> PreconditionError:
 
 def report_purge_status(repository: PlainRepository, one: Purge, text: str) -> None:
     """Publish this node's remaining work for a purge to all nodes; durable on return."""
-    content = repository.store_small(text.encode())
+    content = repository.store_bytes(text.encode())
     path = join(PURGES, f"{one.id}.{repository.head.node}")
 
     def operation(draft: Draft) -> Version:

@@ -50,7 +50,7 @@ class Revocations:
         fresh = []
         for serial in dict.fromkeys(serials):
             record = msgspec.json.encode({"serial": format_serial(serial)})
-            state = FileState(self._repository.store_small(record), "application/json")
+            state = FileState(self._repository.store_bytes(record), "application/json")
             fresh.append((join(REVOCATIONS, f"{format_serial(serial)}.json"), state))
 
         def operation(draft: Draft) -> None:

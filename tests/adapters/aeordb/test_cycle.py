@@ -279,7 +279,7 @@ def test_existing_chunks_of_a_pulled_file_survive_concurrent_garbage_collection(
 
     world, clock = Slow(), FakeClock()
     world.ours = memory_repository(wall=clock)
-    world.ours.store_small(b"unused")
+    world.ours.store_bytes(b"unused")
     clock.now += GRACE_MS + 1
     world.theirs.put("/a", b"unused")
     world.theirs.put("/b", b"new")

@@ -37,7 +37,7 @@ def test_chunks_are_sent_compressed_or_raw_according_to_accept_encoding(call: Br
 def test_many_raw_chunks_arrive_intact_through_gzip(call: Browser) -> None:
     texts = [b"%d " % number * 2000 for number in range(300)]
     for text in texts:
-        call.repository.store_small(text)
+        call.repository.store_bytes(text)
     frames, _ = chunk_frames(call, "gzip", *map(chunk_id, texts))
     chunks = [framing.parse_chunk(one.payload) for one in frames if one.kind == Kind.CHUNK]
     assert [chunk.stored for chunk in chunks] == texts

@@ -39,7 +39,7 @@ class Helper(NoMember):
     async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
         self.asked.append(set(chunks))
         if self.holds and self.repository is not None:
-            self.repository.store_small(b"precious")
+            self.repository.store_bytes(b"precious")
         return self.holds
 
 

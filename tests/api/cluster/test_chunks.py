@@ -36,7 +36,7 @@ UNKNOWN = b"\x01" * 32
 def store(call: Browser, *texts: bytes) -> list[bytes]:
     """Store chunks on the node and return their ids."""
     for text in texts:
-        call.repository.store_small(text)
+        call.repository.store_bytes(text)
     return [chunk_id(text) for text in texts]
 
 

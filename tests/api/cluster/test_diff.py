@@ -144,7 +144,7 @@ def test_invalid_node_id_is_rejected(common: Browser, node_id: str) -> None:
 def keep_a_secret(call: Browser) -> None:
     put(call.repository, "/a", b"1")
     path = parse("/.aeordb-system/k", allow_system=True)
-    state = operations.FileState(call.repository.store_small(b"secret"), "text/plain")
+    state = operations.FileState(call.repository.store_bytes(b"secret"), "text/plain")
     call.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
 
 

@@ -39,7 +39,7 @@ def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
     def operation(draft: Draft) -> None:
         state = State(kind=kind)
         if kind == Kind.FILE:
-            state = State(kind=kind, content=call.repository.store_small(b"file", is_ours=False))
+            state = State(kind=kind, content=call.repository.store_bytes(b"file", is_ours=False))
         draft.write(TreePath(path), state, ())
 
     call.repository.commit(operation).result()

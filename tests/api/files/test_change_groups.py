@@ -20,7 +20,7 @@ LARGE = 1100
 
 
 def make_directory(call: Browser, path: str, count: int) -> None:
-    state = FileState(call.repository.store_small(b"x"), "text/plain")
+    state = FileState(call.repository.store_bytes(b"x"), "text/plain")
     names = [parse(f"{path}/{number}") for number in range(count)]
     call.repository.commit(lambda draft: [put_file(draft, one, state) for one in names]).result()
 

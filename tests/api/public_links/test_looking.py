@@ -326,7 +326,7 @@ def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Br
 
 def put_alone(call: Browser, path: str) -> None:
     """Store a file without an entry for its folder, as a peer may."""
-    file = FileState(call.repository.store_small(b"x"), "text/plain")
+    file = FileState(call.repository.store_bytes(b"x"), "text/plain")
     call.repository.commit(lambda it: put_file(it, parse(path), file, has_folder=True)).result(30)
 
 

@@ -80,7 +80,7 @@ def test_a_damaged_path_is_printed_in_full_with_its_snapshot(
 def test_an_incomplete_snapshot_is_reported_but_is_not_damage(aeorsync: Call, data: Path) -> None:
     repository = open_repository(data, wall=SystemClock())
     record = {"id": "ab", "name": "then", "root": "ab" * 32, "created_at": 1, "node": 8}
-    file = FileState(repository.store_small(json.dumps(record).encode()), "application/json")
+    file = FileState(repository.store_bytes(json.dumps(record).encode()), "application/json")
     path = join(SNAPSHOTS, "ab.json")
     repository.commit(lambda draft: put_file(draft, path, file)).result(30)
     repository.close()

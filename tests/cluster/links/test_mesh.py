@@ -36,7 +36,7 @@ def _node_2_is_linked_to_node_3(ours: Repository, monkeypatch: pytest.MonkeyPatc
 def say(repository: Repository, node: int, **facts: object) -> None:
     """Write another node's facts as if they had been replicated."""
     told = replace(NodeFacts(str(node), topology=Topology.MESH), **facts)
-    state = FileState(repository.store_small(msgspec.json.encode(told)), "application/json")
+    state = FileState(repository.store_bytes(msgspec.json.encode(told)), "application/json")
     repository.commit(lambda draft: put_file(draft, join(NODES, f"{node}.json"), state)).result(9)
 
 

@@ -216,7 +216,7 @@ async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_ou
 
 def old_key(node: Returning) -> str:
     path = join(join(SYSTEM, "api-keys"), "old.json")
-    record = FileState(node.repository.store_small(b"{}"), "application/json")
+    record = FileState(node.repository.store_bytes(b"{}"), "application/json")
     node.repository.commit(lambda draft: put_file(draft, path, record)).result()
     return path
 

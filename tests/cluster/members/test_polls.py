@@ -137,7 +137,7 @@ async def test_malformed_poll_records_are_ignored(cluster: Cluster, data: bytes)
     a, other = nodes(cluster, 2)
     cluster.narrow(a, **ONLY_A)
     await written(cluster, "/a")
-    file = FileState(a.repository.store_small(data), "application/msgpack")
+    file = FileState(a.repository.store_bytes(data), "application/msgpack")
     for folder in (QUESTIONS, ANSWERS):
         write = partial(put_file, path=join(folder, str(other.id)), file=file)
         a.repository.commit(write).result()

@@ -118,7 +118,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     placement, set_note, writer = ours.placement, ours.set_note, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
     keeper = Rebalancer(Holdings(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
-    file = FileState(memory_repository().store_small(b"a film"), "")
+    file = FileState(memory_repository().store_bytes(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 
     def write() -> None:

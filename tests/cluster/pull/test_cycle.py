@@ -133,7 +133,7 @@ def test_two_files_under_one_dot_are_both_kept(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     # Only a copied database can produce the same dot for two contents.
-    clone = replace(put(theirs, "/a", b"one"), content=theirs.store_small(b"two"))
+    clone = replace(put(theirs, "/a", b"one"), content=theirs.store_bytes(b"two"))
     cycle(ours, peer)
     peer.items = lambda _: [(b"a", encode_entry(Entry((clone,))))]
     assert cycle(ours, peer).changed == 1

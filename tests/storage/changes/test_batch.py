@@ -20,7 +20,7 @@ from tests.support.repositories import do, entry_at, exchange, files, get, put, 
 
 
 def stated(node: Repository, path: str, data: bytes, base: Vector | None = None, **state) -> Put:
-    return Put(path, FileState(node.store_small(data), "text/plain", **state), base)
+    return Put(path, FileState(node.store_bytes(data), "text/plain", **state), base)
 
 
 def link(path: str, base: Vector | None = None, **state: object) -> Put:

@@ -171,7 +171,7 @@ def test_invalid_operation_is_rejected_and_changes_nothing(node: Repository, cas
 
 def test_conditions_are_checked_before_anything_is_written(node: Repository) -> None:
     current = put(node, "/a", b"x").context
-    head, file = node.head, FileState(node.store_small(b"new"), "text/plain")
+    head, file = node.head, FileState(node.store_bytes(b"new"), "text/plain")
     for path, conditions in (
         ("/a", Conditions(if_match=(None,))),
         ("/a", Conditions(if_match=(((1, 1),),))),
@@ -197,7 +197,7 @@ def test_number_of_conflicting_versions_per_path_is_limited(node: Repository) ->
 
 
 def test_an_operation_that_fails_does_not_hurt_its_neighbours(node: Repository) -> None:
-    file = FileState(node.store_small(b"x"), "")
+    file = FileState(node.store_bytes(b"x"), "")
     paths = [f"/{number}" if number % 2 else "/" for number in range(20)]
     futures = [node.commit(partial(put_file, path=path, file=file)) for path in paths]
     assert [future.exception(timeout=30) is None for future in futures] == [False, True] * 10

@@ -48,7 +48,7 @@ def test_entry_without_content_is_rejected_for_a_file_placed_here(node: Reposito
 def test_client_must_upload_collected_content_again_wherever_it_is_placed(
     node: Repository, clock: FakeClock
 ) -> None:
-    content = node.store_small(b"sent long ago")
+    content = node.store_bytes(b"sent long ago")
     clock.now += 48 * HOUR_MS
     Collector(node, clock).run()
     file = FileState(content, "text/plain")

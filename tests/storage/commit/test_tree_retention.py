@@ -100,7 +100,7 @@ def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     node.commit(lambda _: busy.wait(30))
     waiting = [node.apply([(key, decode_entry(record))], 8)]
     for number in range(5):
-        state = FileState(node.store_small(b"%d" % number), "text/plain")
+        state = FileState(node.store_bytes(b"%d" % number), "text/plain")
         waiting.append(node.commit(partial(put_file, path="/0/0", file=state), alone=True))
     busy.set()
     for future in waiting:

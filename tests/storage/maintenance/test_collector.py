@@ -75,7 +75,7 @@ def nodes(node: Repository) -> set[bytes]:
 
 def leave(node: Repository, data: bytes = GARBAGE) -> FileState:
     """Store bytes to which nothing refers."""
-    content = node.store_small(data)
+    content = node.store_bytes(data)
     node.store.flush()
     return FileState(content, "text/plain")
 
@@ -363,7 +363,7 @@ def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
     def upload() -> None:
         # The store has reported the chunk as present but has not recorded the touch yet.
         with patch.object(node.store, "touch", return_value=set()):
-            begun.append(FileState(node.store_small(GARBAGE), ""))
+            begun.append(FileState(node.store_bytes(GARBAGE), ""))
 
     before_first(node, "sweep", upload, lambda _, chunks, *__: chunks)
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1
@@ -375,7 +375,7 @@ def test_upload_started_after_the_last_collection_is_not_rechecked(
     node: Repository, clock: FakeClock
 ) -> None:
     collect(node, clock)
-    file = FileState(node.store_small(NEW), "")
+    file = FileState(node.store_bytes(NEW), "")
     with patch.object(SweepGuard, "touch", return_value=True) as touch:
         do(node, put_file, "/a", file)
         touch.assert_not_called()

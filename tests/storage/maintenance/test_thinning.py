@@ -64,7 +64,7 @@ def test_on_a_full_disk_garbage_goes_before_history(
     for body in TEXTS:
         put(node, "/f", body)
         clock.now += 2 * HOUR_MS
-    node.store_small(Random(9).randbytes(3 * SIZE))  # an upload that was never committed
+    node.store_bytes(Random(9).randbytes(3 * SIZE))  # an upload that was never committed
     node.store.flush()
     clock.now += age_ms
     node.store.disk_space = Disk(size=40 * SIZE, free=0)  # type: ignore[misc]

@@ -149,7 +149,7 @@ def test_a_running_node_counts_a_damaged_tree_node(folder: Path, body: object) -
 
 def test_damaged_garbage_is_reported_without_a_path(folder: Path) -> None:
     with closing(open_repository(folder)) as node:
-        node.store_small(b"nobody needs me")
+        node.store_bytes(b"nobody needs me")
     damage(folder, chunk_id(b"nobody needs me"))
     assert [(f.kind, f.path) for f in looked(folder).findings] == [("chunk", None)]
     assert looked(folder, repair=True).count == 0

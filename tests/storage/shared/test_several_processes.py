@@ -85,7 +85,7 @@ def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> N
 
     def put_all(draft: Draft) -> None:
         for name in ("/known", "/b", "/c"):
-            put_file(draft, f"{name}.txt", FileState(process.store_small(name.encode()), ""))
+            put_file(draft, f"{name}.txt", FileState(process.store_bytes(name.encode()), ""))
 
     with patch.object(process.store._postgres, "rows", wraps=process.store._postgres.rows) as rows:
         do(process, put_all)
@@ -114,7 +114,7 @@ def test_stalled_process_neither_blocks_others_nor_sweeps_their_data(
     place: Place,
 ) -> None:
     one, other = place.process(), place.process()
-    one.store_small(b"/film")
+    one.store_bytes(b"/film")
     one.flush()
 
     def stand_still_and_sweep() -> None:

@@ -272,7 +272,7 @@ def test_hidden_and_purged_files_leave_no_trace(node, clock) -> None:
 
 
 def rewrite_all(node: Repository, count: int, text: str) -> None:
-    contents = [node.store_small(f"{text} {n}".encode()) for n in range(count)]
+    contents = [node.store_bytes(f"{text} {n}".encode()) for n in range(count)]
 
     def operation(draft) -> None:
         for n, content in enumerate(contents):

@@ -327,7 +327,7 @@ def _require_same(found: Mapping[str, object], wanted: Mapping[str, object]) -> 
 
 
 def _put(repository: Repository, path: str, data: bytes, **state: object) -> None:
-    content = repository.store_small(data)
+    content = repository.store_bytes(data)
     file = operations.FileState(content, "text/plain", **state)  # type: ignore[arg-type]
     repository.commit(lambda draft: operations.put_file(draft, parse(path), file)).result(30)
 

@@ -218,7 +218,7 @@ def _files(store: Store) -> None:
 
     def bundle(repository: Repository) -> None:
         puts = [
-            Put(parse(f"/b/{n}"), FileState(repository.store_small(noise(900, n)), "text/plain"))
+            Put(parse(f"/b/{n}"), FileState(repository.store_bytes(noise(900, n)), "text/plain"))
             for n in range(12)
         ]
         wanted = Batch(EVERYTHING, [Delete(parse("/d0/f"))], [Folder(parse("/empty"))], puts)

@@ -245,7 +245,7 @@ class Small:
 
     def take_in(self, node: Node, data: bytes) -> Content:
         """Store what a client sends."""
-        return node.repository.store_small(data)
+        return node.repository.store_bytes(data)
 
     def read(self, node: Node, content: Content) -> bytes | None:
         """What a client reads on a node; None for what may be lost."""
