@@ -141,13 +141,13 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
         is_both = permissions.has_visible_entry(access, view, conflict.path)
     return (
         msgspec.structs.replace(conflict, is_file_and_folder=is_both)
-        if conflict.sight.losers or is_both
+        if conflict.visible.losers or is_both
         else None
     )
 
 
 def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
-    path, sight = conflict.path, conflict.sight
+    path, sight = conflict.path, conflict.visible
     versions = (sight.winner, *sight.losers)
     loser = _conflict_side(path, sight.losers[0]) if sight.losers else Side()
     kind = sight.conflict_type
@@ -222,7 +222,7 @@ def _describe_version(node: Node, conflict: Conflict, version: Version) -> Versi
         node_id=version.node,
         updated_at=version.updated,
         mtime=version.mtime // 1_000_000,
-        is_winner=version is conflict.sight.winner,
+        is_winner=version is conflict.visible.winner,
         href=_href(path, version.id) if has_bytes else None,
         etag=etag_headers.etag(node, path, Entry(equal)),
         mtime_ns=version.mtime,

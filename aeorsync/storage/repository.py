@@ -47,7 +47,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
     path: TreePath
     entry: Entry
-    sight: VisibleVersions
+    visible: VisibleVersions
     # Two nodes created a file and a folder with the same name. Both are kept until one is renamed
     # or deleted.
     is_file_and_folder: bool

@@ -96,7 +96,7 @@ def pair() -> tuple[Repository, Repository]:
 
 
 def conflict_types(repository: Repository) -> dict[str, str | None]:
-    return {conflict.path: conflict.sight.conflict_type for conflict in repository.conflicts()}
+    return {conflict.path: conflict.visible.conflict_type for conflict in repository.conflicts()}
 
 
 def test_edits_on_both_sides_are_kept_and_the_later_is_shown(
@@ -148,7 +148,7 @@ def test_a_file_and_a_folder_of_one_name_are_both_kept_and_shown(
     for node in (a, b):
         assert get(node, "/n/inner") == b"in a folder"
         (found,) = node.conflicts()
-        both = (found.sight.winner, *found.sight.losers)
+        both = (found.visible.winner, *found.visible.losers)
         assert (found.path, {version.kind for version in both}) == ("/n", {2, 3})
         file = next(version for version in both if version.kind == Kind.FILE)
         assert b"".join(node.read(file.content)) == b"file"

@@ -114,7 +114,7 @@ def test_delete_does_not_remove_an_unseen_version(node: Repository) -> None:
         commit(node, late, refuses=True)
     assert commit(node, late).deletes[0].is_conflict
     assert get(node, "/f") == b"2"
-    assert node.conflict("/f").sight.conflict_type == "ModifyDelete"
+    assert node.conflict("/f").visible.conflict_type == "ModifyDelete"
     head = node.head
     commit(node, late)
     assert node.head == head

@@ -33,7 +33,7 @@ def test_a_write_from_an_older_base_is_a_conflict_that_one_call_resolves(
 ) -> None:
     first, mine = put(node, "/f", b"base"), put(node, "/f", b"mine")
     put(node, "/f", b"yours", base=first.context)
-    assert node.conflict("/f").sight.conflict_type == "ConcurrentModify"
+    assert node.conflict("/f").visible.conflict_type == "ConcurrentModify"
     assert texts(node) == [b"yours", b"mine"]
     with pytest.raises(NotFoundError, match="no version"):
         do(node, resolve, "/f", "1-1")
@@ -47,7 +47,7 @@ def test_resolving_to_the_deletion_deletes(node: Repository, other: Repository) 
     remove(node, "/f")
     put(other, "/f", b"edited")
     exchange(node, other)
-    assert [one.sight.conflict_type for one in node.conflicts()] == ["ModifyDelete"]
+    assert [one.visible.conflict_type for one in node.conflicts()] == ["ModifyDelete"]
     do(node, resolve, "/f", "loser")
     exchange(node, other)
     assert (files(node), files(other), conflicts(other)) == ({}, {}, [])

@@ -83,6 +83,6 @@ def test_file_with_children_is_listed_as_a_conflict_while_both_exist(
     exchange(node, other)
     for one in (node, other):
         assert one.store.conflicts(b"", 9) == [to_key(path) for path in listed]
-        found = [(c.path, c.is_file_and_folder, c.sight.losers) for c in one.conflicts()]
+        found = [(c.path, c.is_file_and_folder, c.visible.losers) for c in one.conflicts()]
         assert found == [(path, True, ()) for path in listed]
         assert verify(one).findings == []

@@ -265,7 +265,7 @@ def test_concurrent_edit_survives_a_purge_but_its_predecessor_does_not(
     exchange(here, there)
     for node in (here, there):
         assert carry_out(node, clock)
-        assert node.conflict(PATH).sight.conflict_type == "ModifyDelete"
+        assert node.conflict(PATH).visible.conflict_type == "ModifyDelete"
         assert (get(node, PATH), past_of(node, PATH)) == (b"edited", [])
 
 

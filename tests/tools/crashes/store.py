@@ -239,7 +239,7 @@ def _versions(store: Store) -> None:
 
     def give_up(repository: Repository) -> None:
         [conflict] = repository.conflicts()
-        loser = conflict.sight.losers[0].id
+        loser = conflict.visible.losers[0].id
         _commit(lambda draft: resolve.give_up(draft, parse("/a"), loser))(repository)
 
     def pull(repository: Repository) -> None:
