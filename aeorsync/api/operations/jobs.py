@@ -122,7 +122,7 @@ def gc_summary(found: CollectionResult, how: GcArgs, seconds: float) -> dict[str
 
 async def clean_up(node: Node) -> Cleaned:
     """Delete snapshots, login sessions and keys that have expired."""
-    now_ms = await bridge.run(node.repository.proven.now_ms)
+    now_ms = await bridge.run(node.repository.proven_time.now_ms)
     pruned = await bridge.run(snapshots.prune_snapshots, node.repository, now_ms)
     # Every node does this. Deleting the same record on several nodes is harmless.
     sessions, keys = await bridge.await_result(await bridge.run(node.accounts.sweep, now_ms))

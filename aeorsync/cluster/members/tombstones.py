@@ -183,7 +183,7 @@ class TombstoneCollector:
     def _plan(self) -> ForgetPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known()
-        limit = self._repository.proven.now_ms() - self._retention_ms
+        limit = self._repository.proven_time.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
         unheard: list[UnacknowledgedTombstone] = []
         waiting = 0
