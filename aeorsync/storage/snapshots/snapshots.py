@@ -178,7 +178,7 @@ def change_trees(
     if not any(record in records for records in known):
         return
     # Done in this commit, so that garbage collection cannot remove the still unreferenced nodes.
-    repository.keep_everything()
+    repository.retain_all_tree_nodes()
     repository.trees.put({**live.made, **dead.made})
     root, graves = live.root.hex(), dead.root.hex()
     _save(repository, draft, msgspec.structs.replace(record, root=root, graves=graves))
@@ -203,7 +203,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
     if base:
         snapshot = find_record(read_snapshots(draft.view, repository.read), base, "snapshot")
         root, graves, based_on = snapshot.root, snapshot.graves, snapshot.name
-    repository.keep_everything()
+    repository.retain_all_tree_nodes()
     fork = Fork(
         id=randomness.token_hex(8),  # short, since every path of the fork contains it
         name=name,
@@ -312,7 +312,7 @@ def _write_snapshot(repository: Repository, draft: Draft, **fields: Any) -> Snap
         **fields,
     )
     # Before the commit, since the snapshot also needs the tree nodes that this commit replaces.
-    repository.keep_everything()
+    repository.retain_all_tree_nodes()
     _save(repository, draft, snapshot)
     return snapshot
 

@@ -75,7 +75,7 @@ def test_an_operation_that_failed_keeps_nothing(node: Repository) -> None:
     keep_no_versions(node)
 
     def failing(*_: object) -> None:
-        node.keep_everything()
+        node.retain_all_tree_nodes()
         raise FULL
 
     put(node, "/x", b"0")
@@ -155,7 +155,7 @@ def test_full_disk_does_not_drop_retained_tree_nodes(tmp_path: Path) -> None:
             patch.object(node.store._database, "transaction", side_effect=FULL),
             pytest.raises(UnavailableError),
         ):
-            node.keep_everything()
+            node.retain_all_tree_nodes()
         churn(node, 3)
         assert past(node, trees) == expected
 
