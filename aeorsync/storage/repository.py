@@ -82,7 +82,7 @@ class Repository(PlainRepository):
             raise
         # Methods delegated to components, and documented there.
         self.retain_all_tree_nodes = self._retention.keep_everything
-        self.doubt_tree = self._retention.mark_damaged
+        self.mark_tree_damaged = self._retention.mark_damaged
         self.has_trees = self._retention.is_whole
         self.catch_up = self._writer.catch_up
         self.known = self._writer.knowledge.known

@@ -124,7 +124,7 @@ def test_verify_distinguishes_an_unfetched_tree_from_a_damaged_tree(
     found = verify(ours)
     assert ({finding.kind for finding in found.findings}, found.awaited) == ({"snapshot"}, [])
     # The tree is fetched again, and the damage is reported until then.
-    ours.doubt_tree(root)
+    ours.mark_tree_damaged(root)
     assert verify(ours).findings == found.findings
     assert completes(ours, peer)
     assert verify(ours).findings == []

@@ -325,7 +325,7 @@ class _CollectionRun:
             elif root.hex() in whole:
                 self._marking.record_missing_root(name)
             if was_sound and self._marking.damage is not None:
-                self.repository.doubt_tree(root)
+                self.repository.mark_tree_damaged(root)
 
     # Sweeping
 
