@@ -362,7 +362,7 @@ def build_change_batch(
         folders=folders,
         puts=[*files, *links],
         refuses=request.on_conflict == "refuse",
-        known=node.repository.known() if deletes else None,
+        known=node.repository.known_versions() if deletes else None,
     )
 
 

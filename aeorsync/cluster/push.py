@@ -130,7 +130,7 @@ async def run_push(
     has_more = True
     while has_more:
         # Read the knowledge vector before the page, so that the trees contain all that it covers.
-        known = await bridge.run(context.repository.known)
+        known = await bridge.run(context.repository.known_versions)
         page = await bridge.run(
             read_page, context.repository, push.cursor, push.reader_filter, MAX_CONTENT
         )

@@ -85,7 +85,7 @@ class Repository(PlainRepository):
         self.mark_tree_damaged = self._retention.mark_damaged
         self.has_trees = self._retention.is_whole
         self.catch_up = self._writer.catch_up
-        self.known = self._writer.knowledge.known
+        self.known_versions = self._writer.knowledge.known
         self.learn = self._writer.knowledge.learn
         self.references = self._reader.references
         self.plain_chunk = self._reader.chunk

@@ -95,10 +95,10 @@ def test_only_an_unfiltered_push_transfers_the_version_vector(
     ours.learn({99: 7})
     peer = FakePeer(theirs, stance=stance)
     pushed(ours, peer, **link)
-    assert 99 not in theirs.known()
+    assert 99 not in theirs.known_versions()
     pushed_with_knowledge(ours, peer, **link)
-    assert (ours.known().items() <= theirs.known().items()) is is_told
-    assert (99 in theirs.known()) is is_told
+    assert (ours.known_versions().items() <= theirs.known_versions().items()) is is_told
+    assert (99 in theirs.known_versions()) is is_told
 
 
 def test_pushed_changes_are_neither_pulled_back_nor_pushed_again(
@@ -246,7 +246,7 @@ def test_widened_filter_updates_the_version_vector_only_after_a_full_offer(
     peer.stance = PushPolicy()
     pushed_with_knowledge(ours, peer)
     assert known == [True]
-    assert ours.known().items() <= theirs.known().items()
+    assert ours.known_versions().items() <= theirs.known_versions().items()
 
 
 def test_file_with_a_damaged_chunk_is_reported_and_the_rest_is_pushed(

@@ -54,7 +54,7 @@ def test_skipped_files_are_not_added_to_the_version_vector(
 ) -> None:
     version = put(theirs, "/old", b"1")
     cycle(ours, peer, start_time=10**13)
-    assert version.incarnation not in dict(ours.known())
+    assert version.incarnation not in dict(ours.known_versions())
     assert get(ours, "/old") is None
 
 

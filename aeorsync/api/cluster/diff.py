@@ -263,7 +263,7 @@ def _frames(
 ) -> tuple[bytes, set[bytes]]:
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
-    known = to_vector(repository.known()) if options.knows else None
+    known = to_vector(repository.known_versions()) if options.knows else None
     given = reader_filter.given
     most = None if given.is_everything else _MAX_GIVEN
     page = read_page(repository, cursor, reader_filter, most, options.held)

@@ -249,7 +249,7 @@ def _statuses(
     node: Node, versions: Mapping[str, Held], access: rules.Access
 ) -> dict[str, VersionStatus]:
     # Read before the view is opened, so that the view contains everything that is known.
-    known = node.repository.known()
+    known = node.repository.known_versions()
     with node.repository.view() as view:
         found = {}
         for text, held in versions.items():

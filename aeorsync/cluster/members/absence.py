@@ -480,7 +480,7 @@ async def _compare_once(
         return MissedDeletions(is_reliable=False)
     header = (await remote.fetch_tree_nodes([])).header
     lives, graves = _roots(header)
-    ours = repository.known()
+    ours = repository.known_versions()
     is_sure = not header.away and (apart or is_within(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
     judge = partial(decide_outcome, apart=apart)

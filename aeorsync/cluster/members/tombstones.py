@@ -182,7 +182,7 @@ class TombstoneCollector:
 
     def _plan(self) -> ForgetPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.
-        known = self._repository.known()
+        known = self._repository.known_versions()
         limit = self._repository.proven_time.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
         unheard: list[UnacknowledgedTombstone] = []

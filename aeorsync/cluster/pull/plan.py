@@ -100,7 +100,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     entry_count = 0
     news: list[IncomingEntry] = []
     problems: list[Problem] = []
-    known = repository.known()
+    known = repository.known_versions()
     with repository.view() as view:
         for part in parts:
             items = _parse_items(part)

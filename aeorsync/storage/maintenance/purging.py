@@ -137,7 +137,7 @@ class PurgeWorker:
         # The deletions were written before the purge record. Once this node has them, any live
         # version was unknown to the purging node, even if it is older than another version seen
         # there.
-        written, known = purge.written, self._repository.known()
+        written, known = purge.written, self._repository.known_versions()
         has_deletions = known.get(written.incarnation, 0) >= written.n
         with self._repository.view() as view:
             scope = self._scope(purge, view)

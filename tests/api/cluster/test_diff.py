@@ -270,7 +270,7 @@ def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC_SCOPE)
     known = in_frames(call, peer, knowledge=True)[2].knowledge
-    assert dict(known) == call.repository.known() != {}
+    assert dict(known) == call.repository.known_versions() != {}
     assert in_frames(call, peer, knowledge=False)[2].knowledge is None
     assert in_frames(call, peer, knowledge=True, paths=["/a"])[2].knowledge is None
     assert in_frames(call, knowledge=True)[2].knowledge is None

@@ -57,7 +57,7 @@ def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
 def test_version_status_distinguishes_pruned_deletions_from_unseen_versions() -> None:
     with closing(memory_repository()) as repository:
         first = put(repository, "/a", b"1")
-        before, known = entry_at(repository, "/a"), repository.known()
+        before, known = entry_at(repository, "/a"), repository.known_versions()
         later = put(repository, "/a", b"2")
     assert version_status(before, first.dot, (), known) is VersionStatus.STANDS
     assert version_status(None, first.dot, (), known) is VersionStatus.PAST

@@ -163,7 +163,7 @@ async def test_resent_dropped_tombstone_is_ignored_but_a_live_version_is_accepte
     cluster.delete(a, "/a")
     cluster.clock.now += AGE_MS
     await cluster.settle()
-    b.members.acknowledge(Ack(b.id, 1, to_vector(b.repository.known())))
+    b.members.acknowledge(Ack(b.id, 1, to_vector(b.repository.known_versions())))
     await cluster.cycle(a, b)
     cluster.tend(a)
     assert (graves(a), graves(b)) == (set(), {"/a"})

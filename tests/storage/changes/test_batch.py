@@ -31,7 +31,7 @@ def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
     kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, Folder, Put)]
-    return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known() if knows else None))
+    return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
 
 
 def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False) -> Done:

@@ -74,7 +74,7 @@ def known_dots(node: Repository) -> list[Dot]:
     with node.view() as view:
         dots = [one.dot for _, data in view.walk() for one in decode_entry(data).versions]
     assert len(set(dots)) == len(dots)
-    assert all(n <= node.known()[incarnation] for incarnation, n in dots)
+    assert all(n <= node.known_versions()[incarnation] for incarnation, n in dots)
     return dots
 
 

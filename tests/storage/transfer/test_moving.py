@@ -103,7 +103,7 @@ def seen(node: Repository) -> tuple[object, ...]:
         [(found.path, len(found.entry.versions)) for found in node.conflicts()],
         snapshots(node),
         node.note("links", "1"),
-        node.known(),
+        node.known_versions(),
     )
 
 

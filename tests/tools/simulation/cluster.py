@@ -245,7 +245,7 @@ class Cluster:
         """Dots that a node claims to know, and never held nor anything that replaced them."""
         found = []
         for node in self.nodes:
-            known = node.repository.known()
+            known = node.repository.known_versions()
             for dot, (key, _) in self.written.items():
                 if known.get(dot[0], 0) >= dot[1]:
                     seen = [node.held[key]] if key in node.held else []
