@@ -439,7 +439,7 @@ class PushReceiver:
         knowledge = offer.header.knowledge
         takes_everything = not (any(filters) or complete.problems)
         if knowledge is not None and takes_everything and is_vector(knowledge):
-            await bridge.run(repository.learn, dict(knowledge))
+            await bridge.run(repository.add_knowledge, dict(knowledge))
         return msgspec.structs.replace(
             reply,
             receipt=format_cursor(Cursor(repository.epoch, repository.head.seq)),

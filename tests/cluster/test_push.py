@@ -92,7 +92,7 @@ def test_only_an_unfiltered_push_transfers_the_version_vector(
     is_told: bool,
 ) -> None:
     put(ours, "/a", b"one")
-    ours.learn({99: 7})
+    ours.add_knowledge({99: 7})
     peer = FakePeer(theirs, stance=stance)
     pushed(ours, peer, **link)
     assert 99 not in theirs.known_versions()
@@ -236,13 +236,13 @@ def test_widened_filter_updates_the_version_vector_only_after_a_full_offer(
     peer.stance = PushPolicy(excludes=("/b",))
     pushed(ours, peer)
     known: list[bool] = []
-    learn = theirs.learn
+    learn = theirs.add_knowledge
 
     def learning(vector: Knowledge) -> None:
         known.append("/b" in files(theirs))
         learn(vector)
 
-    monkeypatch.setattr(theirs, "learn", learning)
+    monkeypatch.setattr(theirs, "add_knowledge", learning)
     peer.stance = PushPolicy()
     pushed_with_knowledge(ours, peer)
     assert known == [True]

@@ -91,7 +91,7 @@ def test_version_vector_survives_restarts(tmp_path: Path) -> None:
     for number in range(3):
         with closing(open_repository(tmp_path)) as node:
             put(node, f"/{number}", b"1")
-            node.learn({99: number + 1})
+            node.add_knowledge({99: number + 1})
             known.append(node.known_versions())
     assert [len(each) for each in known] == [2, 3, 4]
     assert all(known[2][i] >= n for each in known for i, n in each.items())

@@ -216,7 +216,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
         await bridge.run(save_cursor, context, end.cursor)
     if end.knowledge is not None and not (context.link.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
-        await bridge.run(context.repository.learn, dict(end.knowledge))
+        await bridge.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
         context.state.known = mark(end.root_hash, end.knowledge)
 

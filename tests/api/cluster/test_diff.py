@@ -295,7 +295,7 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
         assert len(page(other, token)) > 1, (other, token)
     for body in ({"cursor": None}, {"knowledge": False}, {"paths": ["/b/**"]}):
         assert len(page(text, peer, **body)) > 1, body
-    call.repository.learn({77 << 32: 5})
+    call.repository.add_knowledge({77 << 32: 5})
     assert len(page(text, peer)) > 1
     end = in_frames(call, peer, node_id=3, knowledge=True)[2]
     put(call.repository, "/b", b"b")

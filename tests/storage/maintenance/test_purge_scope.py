@@ -78,7 +78,7 @@ def test_a_node_that_does_not_know_the_filter_keeps_the_history_of_a_file_that_s
     put(edge, OWN, b"third")
     before = past_of(edge, OWN)
     assert not carry_out(edge, clock)  # the deletion of that file may still arrive
-    edge.learn(hub.known_versions())
+    edge.add_knowledge(hub.known_versions())
     assert carry_out(edge, clock)
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
     assert (get(edge, OWN), in_snapshot(edge)) == (b"third", {OWN: b"second"})

@@ -407,7 +407,7 @@ def test_unseen_file_survives_and_does_not_block_the_purge(
     exchange(here, there)
     assert carry_out(here, clock)
     assert not carry_out(there, clock)
-    there.learn(here.known_versions())
+    there.add_knowledge(here.known_versions())
     assert carry_out(there, clock)
     assert files(here) == files(there) == {"/docs/unseen": b"unseen"}
 
