@@ -65,7 +65,7 @@ class Repository(PlainRepository):
         sets none.
         """
         self._keep_versions_s = keep_versions_s
-        super().__init__(store, wall, lambda: self.placement, self.keeps_versions_s)
+        super().__init__(store, wall, lambda: self.placement, self.version_retention_s)
         try:
             self.trees = Trees(store, self._cache)
             # The clock that decides whether something is old enough to be removed.
@@ -92,7 +92,7 @@ class Repository(PlainRepository):
         self.check_content = self._reader.check_content
         self.stored_chunks = self.chunk_source.chunks
 
-    def keeps_versions_s(self, path: TreePath) -> int:
+    def version_retention_s(self, path: TreePath) -> int:
         """Return the retention period in seconds for a path's replaced versions, or 0.
 
         If the policy is lost, return the maximum that a policy can specify.

@@ -261,7 +261,7 @@ def _unversioned(call: Call, path: TreePath) -> list[str]:
     repository, access = call.node.repository, call.caller.access
 
     def is_unversioned(one: TreePath) -> bool:
-        return 1000 * repository.keeps_versions_s(one) < HOUR_MS
+        return 1000 * repository.version_retention_s(one) < HOUR_MS
 
     if is_unversioned(path):
         return [path]

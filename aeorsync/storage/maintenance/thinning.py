@@ -73,7 +73,7 @@ def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tup
         spans = [
             Span(one.past.written, one.past.until, one.past.end == "deleted") for one in versions
         ]
-        keep_ms = 1000 * repository.keeps_versions_s(from_key(path_key))
+        keep_ms = 1000 * repository.version_retention_s(from_key(path_key))
         gone = removable_versions(set(spans), now_ms, keep_ms)
         for one, span in zip(versions, spans, strict=True):
             is_of_restore = one.is_replaced_by_restore or one.past.version.base == RESTORED_BASE
