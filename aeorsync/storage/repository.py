@@ -105,7 +105,7 @@ class Repository(PlainRepository):
     # Maintenance
 
     @property
-    def waiting_nodes(self) -> frozenset[bytes]:
+    def dropped_nodes(self) -> frozenset[bytes]:
         """Replaced tree nodes that a commit will remove once no open view needs them."""
         return frozenset(self._store.pins.dropped_nodes())
 

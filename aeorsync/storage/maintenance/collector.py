@@ -365,7 +365,7 @@ class _CollectionRun:
 
     def _dead_among(self, names: list[bytes]) -> list[bytes]:
         # A later commit removes recently dropped nodes, once no view needs them.
-        waiting = self.repository.waiting_nodes
+        waiting = self.repository.dropped_nodes
         return [n for n in names if n not in self._marking.nodes and n not in waiting]
 
     def _sweep_nodes(self, names: list[bytes]) -> int:
