@@ -109,7 +109,7 @@ class Repository(PlainRepository):
         """Replaced tree nodes that a commit will remove once no open view needs them."""
         return frozenset(self._store.pins.dropped_nodes())
 
-    def sweep(self, work: Callable[[], T]) -> "Future[T]":
+    def run_sweep(self, work: Callable[[], T]) -> "Future[T]":
         """Run ``work``, which removes chunks or tree nodes, in the writer thread between commits.
 
         From then on, each commit checks that the chunks of its new files are still held; see

@@ -254,20 +254,20 @@ class _CollectionRun:
         self._wait_for_old_readers()
         nodes = chunks = size = 0
         for names in self._dead_nodes():
-            nodes += self.repository.sweep(partial(self._sweep_nodes, names)).result()
+            nodes += self.repository.run_sweep(partial(self._sweep_nodes, names)).result()
         for dead in self._dead_chunks():
             if dead:
-                taken = self.repository.sweep(partial(self._sweep_chunks, dead)).result()
+                taken = self.repository.run_sweep(partial(self._sweep_chunks, dead)).result()
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
         self._check_stop()
         if not self.terms.garbage:
-            self.repository.sweep(self._drop_replaced).result()
+            self.repository.run_sweep(self._drop_replaced).result()
         self.progress("compacting", 0, 0)
         packs = self._compact()
         self._held_back = self._held_back or packs.held_back
         if not self.terms.garbage and UNREAD.all(self._store):
             self._held_back = self._held_back or _UNREAD
-        self.repository.sweep(self._trim_feed).result()
+        self.repository.run_sweep(self._trim_feed).result()
         return self._report(packs, chunks, size, nodes)
 
     def _compact(self, *, dry_run: bool = False) -> CompactionResult:

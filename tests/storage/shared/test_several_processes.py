@@ -122,6 +122,6 @@ def test_stalled_process_neither_blocks_others_nor_sweeps_their_data(
         one.store.sweep([other.head.root], [chunk_id(b"/film")], 1 << 60)
 
     with pytest.raises(UnavailableError):
-        one.sweep(stand_still_and_sweep).result()
+        one.run_sweep(stand_still_and_sweep).result()
     assert files(other) == {"/film": b"/film"}
     assert other.store.missing_nodes([other.head.root]) == set()
