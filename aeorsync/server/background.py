@@ -220,7 +220,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             now_ms = node.wall.now_ms()
             if node.wall.monotonic() - last_trim > _CACHE_TRIM_S:
                 last_trim = node.wall.monotonic()
-                node.repository.rest()
+                node.repository.trim_node_cache()
                 node.files.sorted_folders.evict_unused()
                 node.files.live_query_views.close_expired()
                 resources.release_memory()

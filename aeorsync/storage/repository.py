@@ -119,7 +119,7 @@ class Repository(PlainRepository):
 
     # Reading
 
-    def rest(self) -> None:
+    def trim_node_cache(self) -> None:
         """Drop cached tree nodes not read since the last call; to be called every few minutes."""
         self._cache.rest()
 

@@ -248,7 +248,7 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
 
 
 async def test_idle_memory_is_released_every_two_minutes(call: Browser, passing: Passing) -> None:
-    with patch.object(type(call.repository), "rest") as rest:
+    with patch.object(type(call.repository), "trim_node_cache") as rest:
         await passing(60_000)
         assert rest.call_count == 0
         await passing(61_000)
