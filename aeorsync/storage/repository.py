@@ -135,11 +135,11 @@ class Repository(PlainRepository):
             entry = view.live_entry(path)
             if entry is None:
                 return None
-            visible = self.shown(path, visible_versions(entry))
+            visible = self.apply_conflict_policy(path, visible_versions(entry))
             is_both = visible.winner.kind != Kind.DIRECTORY and view.is_folder(path)
         return Conflict(path, entry, visible, is_both) if visible.losers or is_both else None
 
-    def shown(self, path: TreePath, visible: VisibleVersions) -> VisibleVersions:
+    def apply_conflict_policy(self, path: TreePath, visible: VisibleVersions) -> VisibleVersions:
         """Return the visible versions of a path, omitting those that need no resolution."""
         return self.policies.at(path).apply_conflict_policy(visible) if visible.losers else visible
 
@@ -239,7 +239,7 @@ class Repository(PlainRepository):
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
         visible_by_key = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
         conflicts = sum(
-            1 for key, visible in visible_by_key if visible.losers and self.shown(from_key(key), visible).losers
+            1 for key, visible in visible_by_key if visible.losers and self.apply_conflict_policy(from_key(key), visible).losers
         )
         files = sum(
             1 for key, visible in visible_by_key if visible.winner.kind == Kind.FILE and not is_system_key(key)

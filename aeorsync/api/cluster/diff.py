@@ -493,7 +493,7 @@ class DiffPage:
             self._add_live(path, entry, visible, is_new=now != had)
 
     def _shown(self, path: TreePath, entry: Entry) -> VisibleVersions:
-        return self._repository.shown(path, visible_versions(entry))
+        return self._repository.apply_conflict_policy(path, visible_versions(entry))
 
     @property
     def referenced_chunks(self) -> set[bytes]:

@@ -78,7 +78,7 @@ def copies_of(repository: Repository, entries: Entries, path: TreePath) -> list[
     used = _UsedNames(entries, folder)
     return [
         ConflictCopy(join(folder, conflict_copy_name(name, one.id, one.updated, used)), path, one)
-        for one in repository.shown(path, visible).losers
+        for one in repository.apply_conflict_policy(path, visible).losers
         if one.kind == Kind.FILE and not one.deleted
     ]
 

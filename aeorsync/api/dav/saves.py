@@ -291,7 +291,7 @@ class Client:
 
     def _unread(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
         """Return the files that clients see at a path, and that a base does not cover."""
-        shown = self._call.node.repository.shown(path, visible_versions(entry))
+        shown = self._call.node.repository.apply_conflict_policy(path, visible_versions(entry))
         files = (v for v in (shown.winner, *shown.losers) if v.kind == Kind.FILE and not v.deleted)
         return [one for one in files if not covers(base, one.dot)]
 
