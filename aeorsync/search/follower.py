@@ -126,7 +126,7 @@ class Follower:
 
     def _take_differences(self, old: bytes) -> None:
         with self._repository.view() as view:
-            differences = self._repository.differences(old, view.head.root)
+            differences = self._repository.diff_trees(old, view.head.root)
             keys = (key for key, _, _ in differences)
             while part := list(islice(keys, STEP)):
                 # If interrupted here, the index matches neither tree and is walked again.

@@ -156,7 +156,7 @@ class Repository(PlainRepository):
         """Recompute which tree nodes snapshots and forks need. See `TreeRetention`."""
         return self._writer.submit(lambda draft: self._retention.update(draft.view), alone=True)
 
-    def differences(
+    def diff_trees(
         self, old: bytes, new: bytes, after: bytes = b""
     ) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
         """Yield the keys whose entries differ in two stored trees; see `core.tree.diff.diff`."""

@@ -256,7 +256,7 @@ class _Client:
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
         question, repository = self._scope.question, self._node.repository
-        found = repository.differences(_root(start), end.root, to_key(question.folder))
+        found = repository.diff_trees(_root(start), end.root, to_key(question.folder))
         return takewhile(lambda change: not question.is_past(change[0]), found)
 
     def _read(self, transition: _Transition) -> list[bytes]:
@@ -372,7 +372,7 @@ class SharedTreeDiffs:
 
     def _compare(self, at: Head, newest: Head) -> Step:
         with self.reading(at, newest):
-            found = list(islice(self._repository.differences(at.root, newest.root), ROWS))
+            found = list(islice(self._repository.diff_trees(at.root, newest.root), ROWS))
         return Step(newest, found if len(found) < ROWS else None)
 
     @contextmanager

@@ -50,7 +50,7 @@ class RestoreResult:
 def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
     """Yield the contents that `restore_tree` would write, for an availability check."""
     with repository.view() as view:
-        for key, _, data in repository.differences(view.head.root, root):
+        for key, _, data in repository.diff_trees(view.head.root, root):
             if data is not None and not is_system_key(key):
                 yield from _contents(data)
 
@@ -80,7 +80,7 @@ def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> Re
     """Restore the whole tree to the state of a snapshot. Needs a commit of its own."""
     plan = [
         (key, data)
-        for key, _, data in repository.differences(draft.view.head.root, snapshot.trees[0])
+        for key, _, data in repository.diff_trees(draft.view.head.root, snapshot.trees[0])
         if not is_system_key(key)
     ]
     return _apply_plan(repository, draft, plan, by=snapshot)

@@ -297,7 +297,7 @@ def matches_current_tree(repository: Repository, draft: Draft, snapshot: Snapsho
     """Whether nothing has changed since a snapshot, except in the system namespace."""
     if not repository.has_trees(snapshot.trees):
         return False
-    changed = repository.differences(snapshot.trees[0], draft.view.head.root)
+    changed = repository.diff_trees(snapshot.trees[0], draft.view.head.root)
     return all(is_system_key(key) for key, _, _ in changed)
 
 
