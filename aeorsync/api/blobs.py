@@ -165,7 +165,7 @@ async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
     """Pin the stored chunks that the caller may use for a day, and return them."""
     node, caller = call.node, call.caller
     usable = await node.files.chunk_access.filter_committable(caller.owner, caller.access, wanted)
-    return usable - await bridge.run(node.repository.pin, usable)
+    return usable - await bridge.run(node.repository.pin_chunks, usable)
 
 
 @routes.add(

@@ -172,7 +172,7 @@ class Repository(PlainRepository):
         """Return the ids of those chunks that this node does not hold."""
         return self._store.missing(ids)
 
-    def pin(self, ids: Collection[bytes]) -> set[bytes]:
+    def pin_chunks(self, ids: Collection[bytes]) -> set[bytes]:
         """Return the ids of missing chunks, and keep the others for a day, even after a crash."""
         return self._store.pin(ids)
 

@@ -157,7 +157,7 @@ def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: Fake
 def test_chunks_stay_for_a_day_after_being_pinned(node: Repository, clock: FakeClock) -> None:
     leave(node)
     clock.now += 10 * DAY_MS
-    assert node.pin([chunk_id(GARBAGE)]) == set()
+    assert node.pin_chunks([chunk_id(GARBAGE)]) == set()
     assert collect(node, clock, DAY_MS).chunks == 0
 
 
