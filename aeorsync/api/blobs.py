@@ -202,7 +202,7 @@ async def _read_chunk_body(call: Call) -> bytes:
 def _store_chunk(call: Call, chunk: StoredChunk) -> Taken:
     repository = call.node.repository
     try:
-        result = repository.take_in([chunk])
+        result = repository.verify_and_store_chunks([chunk])
     except CorruptError as error:
         raise chunk_mismatch_error(chunk, error) from error
     repository.flush()

@@ -183,13 +183,13 @@ class Repository(PlainRepository):
     def receive(
         self, chunks: Sequence[StoredChunk], *, are_plain: bool = False, is_ours: bool = False
     ) -> list[bytes | memoryview]:
-        """Store chunks as `take_in` does, and return their plain bytes.
+        """Store chunks as `verify_and_store_chunks` does, and return their plain bytes.
 
         With ``are_plain``, the chunks are compressed.
         """
-        return self.take_in(chunks, compresses=are_plain, is_ours=is_ours).plain
+        return self.verify_and_store_chunks(chunks, compresses=are_plain, is_ours=is_ours).plain
 
-    def take_in(
+    def verify_and_store_chunks(
         self, chunks: Sequence[StoredChunk], *, compresses: bool = True, is_ours: bool = False
     ) -> Taken:
         """Verify and store chunks, and count the new ones; see `store_chunks`.

@@ -184,14 +184,14 @@ class ChunkReceiver:
 
     def _store_group(self, group: list[StoredChunk]) -> None:
         try:
-            self._count_stored(group, self._repository.take_in(group))
+            self._count_stored(group, self._repository.verify_and_store_chunks(group))
         except CorruptError:
             for chunk in group:
                 self._store_one(chunk)
 
     def _store_one(self, chunk: StoredChunk) -> None:
         try:
-            self._count_stored([chunk], self._repository.take_in([chunk]))
+            self._count_stored([chunk], self._repository.verify_and_store_chunks([chunk]))
         except CorruptError as error:
             raise chunk_mismatch_error(chunk, error) from error
 

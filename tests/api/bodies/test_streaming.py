@@ -139,7 +139,7 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
 
     async def bring(chunks: Collection[bytes], *_: object) -> bool:
         helper.asked.append(set(chunks))
-        return bool(repository.take_in([piece]).created)
+        return bool(repository.verify_and_store_chunks([piece]).created)
 
     monkeypatch.setattr(helper, "fetch_chunks", bring)
     assert call.json("POST", "/sync/diff", json={}) == whole
