@@ -348,7 +348,7 @@ def build_change_batch(
         path for (path, base), plan in zip(targets, plans, strict=True) if base and plan.chunks
     ]
     old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
-    contents = node.repository.compose(plans, KnownHashes(chunks.hashes, old, denied))
+    contents = node.repository.assemble_files(plans, KnownHashes(chunks.hashes, old, denied))
     kinds = _media_types(node.repository, plans, chunks)
     files = [
         Put(path, _file_state(file, content, kind), base)

@@ -200,7 +200,7 @@ class Repository(PlainRepository):
         take = self._space_checker(is_ours=is_ours)
         return Taken(plain, store_chunks(self._store, chunks, take, compresses=compresses))
 
-    def compose(self, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
+    def assemble_files(self, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
         """Assemble files from stored chunks; see `storage.content.assembly`.
 
         Raises `BadRequestError` if a file cannot be assembled. The error's ``path`` names the
