@@ -231,9 +231,9 @@ class Repository(PlainRepository):
         The caller has validated the entries and stored their chunks, except where a folder limits
         its copies. The commit makes both durable. ``via`` is the node id of the peer.
         """
-        return self._writer.submit(lambda draft: self._join(draft, items, via))
+        return self._writer.submit(lambda draft: self._merge_entries(draft, items, via))
 
-    def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> MergeCounts:
+    def _merge_entries(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> MergeCounts:
         # Merge discarded versions first, or this node would write its own tombstones for them.
         ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
