@@ -361,7 +361,7 @@ def build_change_batch(
         deletes=deletes,
         folders=folders,
         puts=[*files, *links],
-        refuses=request.on_conflict == "refuse",
+        rejects_conflicts=request.on_conflict == "refuse",
         known=node.repository.known_versions() if deletes else None,
     )
 

@@ -76,7 +76,7 @@ class Batch:
     puts: Sequence[Put] = ()  # files to write, then symlinks
     # Reject the whole batch if a path has a version that its base does not cover. If false, that
     # version remains as a conflict.
-    refuses: bool = False
+    rejects_conflicts: bool = False
     # The versions that this node knew before the batch. If set, deleting a file that has not
     # arrived here yet is rejected, because the tombstone could not cover the file and it would
     # reappear on arrival. None disables this check.
@@ -247,7 +247,7 @@ def _put(
     entry, base = draft.entry(key), extend_base(draft, path, change.base)
     visible = live_versions(entry)
     losers_before = 0 if visible is None else len(visible.losers)
-    if batch.refuses and (
+    if batch.rejects_conflicts and (
         is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None
     ):
         _refuse_unseen(batch, visible, base, path)
@@ -265,8 +265,8 @@ def _put(
 def _refuse_unseen(
     batch: Batch, old: VisibleVersions | None, base: Vector | None, path: TreePath
 ) -> None:
-    """If ``refuses`` is set, reject a base that covers none of the visible versions."""
-    if not batch.refuses or base is None or old is None:
+    """If ``rejects_conflicts`` is set, reject a base that covers none of the visible versions."""
+    if not batch.rejects_conflicts or base is None or old is None:
         return
     if not any(covers(base, version.dot) for version in (old.winner, *old.losers)):
         raise _stale_base_error(path)
@@ -275,10 +275,10 @@ def _refuse_unseen(
 def _build_result(
     draft: Draft, batch: Batch, path: TreePath, version: Version, losers_before: int
 ) -> Done:
-    """Return the result of a change. If ``refuses`` is set, reject a new conflict."""
+    """Return the result of a change. If ``rejects_conflicts`` is set, reject a new conflict."""
     entry = draft.entry(to_key(path)) or Entry((version,))
     losers = len(visible_versions(entry).losers)
-    if batch.refuses and losers > losers_before:
+    if batch.rejects_conflicts and losers > losers_before:
         raise _stale_base_error(path)
     return Done(path, version, losers > 0, len(entry.versions) == 1)
 
