@@ -195,7 +195,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, there))
     # A restored file may have this very mtime, and still show another date.
     states_again = mtime is not None and there is not None and there.winner.base == RESTORED_BASE
-    return path, Conditions(base=base, states_again=states_again)
+    return path, Conditions(base=base, force_new_version=states_again)
 
 
 def _names_etag(headers: Headers, tags: Container[str], there: VisibleVersions | None) -> bool:

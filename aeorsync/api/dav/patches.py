@@ -219,7 +219,7 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
         file = FileState(old.content, old.media_type, runs, date)
         # A restored file may have this very mtime, and still show another date.
         states_again = mtime is not None and old.base == RESTORED_BASE
-        conditions = Conditions(base=old.context, states_again=states_again)
+        conditions = Conditions(base=old.context, force_new_version=states_again)
         operations.put_file(draft, path, file, conditions)
 
     await await_result(call.node.tree.commit(operation, call.intent))

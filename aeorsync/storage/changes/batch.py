@@ -251,7 +251,7 @@ def _put(
         is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None
     ):
         _refuse_unseen(batch, visible, base, path)
-    conditions = Conditions(base=base, states_again=is_again)
+    conditions = Conditions(base=base, force_new_version=is_again)
     if isinstance(state, FileState):
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
     else:

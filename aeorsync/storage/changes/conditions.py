@@ -29,7 +29,7 @@ class Conditions(msgspec.Struct, frozen=True, gc=False):
     # remains as a conflict.
     base: Vector | None = None
     # Write a new version even if the current one has the same state already.
-    states_again: bool = False
+    force_new_version: bool = False
     # Respond with 412 if the path changed after this second (`Entry.changed`).
     unchanged_since: int | None = None
 

@@ -119,7 +119,7 @@ def put_file(
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, file.is_stated_by)
-    if again is not None and not conditions.states_again:
+    if again is not None and not conditions.force_new_version:
         return again
     previous = edited_version(entry, base) or (old.winner if old is not None else None)
     previous = previous or identity.set_aside_file(draft, path)
@@ -165,7 +165,7 @@ def put_link(
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, link.is_stated_by)
-    if again is not None and not conditions.states_again:
+    if again is not None and not conditions.force_new_version:
         return again
     previous = old.winner if old is not None else None
     _make_parents(draft, path)

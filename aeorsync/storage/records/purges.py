@@ -228,7 +228,7 @@ def report_purge_status(repository: PlainRepository, one: Purge, text: str) -> N
 
     def operation(draft: Draft) -> Version:
         state = FileState(content, "text/plain")
-        return put_file(draft, path, state, Conditions(states_again=True))
+        return put_file(draft, path, state, Conditions(force_new_version=True))
 
     _OWN_STATUS_VERSIONS.at(one.id).write(repository, repository.commit(operation).result().id)
 
