@@ -33,7 +33,7 @@ from aeorsync.core.replication.cursors import Cursor, Phase
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import StaleError
 from aeorsync.runtime.concurrency.bus import Batch
-from aeorsync.storage.chunk_access import chunks_of
+from aeorsync.storage.chunk_access import file_chunk_ids
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change, Head
@@ -367,7 +367,7 @@ def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]
     """Return the ids of all chunks of the files in some entries. Blocking."""
     versions = (version for _, data in items for version in decode_entry(data).versions)
     files = set(contents_of(versions))
-    return {name for content in files for name in chunks_of(repository, content)}
+    return {name for content in files for name in file_chunk_ids(repository, content)}
 
 
 def contents_of(versions: Iterable[Version]) -> list[Content]:

@@ -159,10 +159,10 @@ class ReadableChunks:
         visible = visible_versions(decode_entry(data))
         for version in (visible.winner, *visible.losers):
             if version.kind == Kind.FILE and not version.deleted:
-                yield from chunks_of(self._repository, version.content)
+                yield from file_chunk_ids(self._repository, version.content)
 
 
-def chunks_of(repository: Repository, content: Content) -> Iterator[bytes]:
+def file_chunk_ids(repository: Repository, content: Content) -> Iterator[bytes]:
     """Yield the ids of a file's chunks and manifest pieces.
 
     Chunks that only a missing piece lists are left out, since they cannot be known.

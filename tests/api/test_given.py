@@ -19,7 +19,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.core.versions import decode_entry
-from aeorsync.storage.chunk_access import chunks_of
+from aeorsync.storage.chunk_access import file_chunk_ids
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Kind
@@ -139,7 +139,7 @@ def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser)
         ]
     # This includes the chunk lists of files and all keys, users and members.
     wanted = {
-        name for one in (large, *contents_of(system)) for name in chunks_of(call.repository, one)
+        name for one in (large, *contents_of(system)) for name in file_chunk_ids(call.repository, one)
     }
     assert Asker(call, EDGE).chunks(*wanted) == wanted
 

@@ -24,7 +24,7 @@ from aeorsync.core.paths import SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Kind, Version, decode_entry
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.chunk_access import ReadableChunks, UploadedChunks, chunks_of
+from aeorsync.storage.chunk_access import ReadableChunks, UploadedChunks, file_chunk_ids
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS
@@ -161,7 +161,7 @@ def _system_chunks(repository: Repository) -> frozenset[bytes]:
             before = takewhile(lambda item: item[0] <= _FORKS_KEY, walk(SYSTEM, system=True))
             for _, data in chain(before, walk(SYSTEM, system=True, after=_FORKS_KEY + b"\1")):
                 for version in decode_entry(data).versions:
-                    found.update(chunks_of(repository, version.content))
+                    found.update(file_chunk_ids(repository, version.content))
     return frozenset(found)
 
 

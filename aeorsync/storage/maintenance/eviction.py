@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.runtime import randomness
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.chunk_access import chunks_of
+from aeorsync.storage.chunk_access import file_chunk_ids
 from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.maintenance.thinning import BATCH, ReplacedVersion, replaced_by_path
 from aeorsync.storage.repository import Repository
@@ -174,7 +174,7 @@ def _measure(
         check()
         entry = view.entry(key)
         for version in () if entry is None else entry.versions:
-            names = chunks_of(repository, version.content)
+            names = file_chunk_ids(repository, version.content)
             sizes = repository.store.chunk_sizes([one for one in names if one not in marks.chunks])
             for name in sizes:
                 marks.chunks.add(name)
