@@ -65,7 +65,7 @@ class ReadableChunks:
         self._repository = repository
         self._access = access
         self._wall = wall
-        self._recently_listed = IdSet()
+        self._recently_listed = TimestampedIdSet()
         self._base: sqlite3.Connection | None = None
         self._seq = 0
 
@@ -187,7 +187,7 @@ class _UploadBatch(NamedTuple):
     size: int
 
 
-class IdSet:
+class TimestampedIdSet:
     """A set of ids, each with the time it was last added, in milliseconds since the epoch.
 
     The set is stored in an unnamed temporary file, which the system removes when the process ends.
@@ -253,7 +253,7 @@ class UploadedChunks:
         self._wall = wall
         self._limit = limit
         self._lock = threading.Lock()
-        self._ids: IdSet | None = None
+        self._ids: TimestampedIdSet | None = None
         self._batches: deque[_UploadBatch] = deque()
         self._count = 0
 
@@ -291,10 +291,10 @@ class UploadedChunks:
         found = self._load().find_present([owner + chunk for chunk in ids], since)
         return {name[len(owner) :] for name in found}
 
-    def _load(self) -> IdSet:
+    def _load(self) -> TimestampedIdSet:
         if self._ids is not None:
             return self._ids
-        known = IdSet()
+        known = TimestampedIdSet()
         self._batches.clear()
         self._count = 0
         for name, joined in UPLOADED.all(self._store).items():  # sorted, so by time
@@ -308,7 +308,7 @@ class UploadedChunks:
         self._evict_old_batches(known, self._wall.now_ms())
         return known
 
-    def _evict_old_batches(self, known: IdSet, now_ms: int) -> None:
+    def _evict_old_batches(self, known: TimestampedIdSet, now_ms: int) -> None:
         forgotten = 0
         while self._batches and (
             self._batches[0].at_ms < now_ms - DAY_MS or self._count > self._limit

@@ -9,7 +9,7 @@ from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage import chunk_access
 from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, IdSet, ReadableChunks, UploadedChunks
+from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, TimestampedIdSet, ReadableChunks, UploadedChunks
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts
@@ -113,7 +113,7 @@ def test_oldest_upload_records_are_dropped_at_the_limit(
 
 
 def test_id_set_filters_and_expires_by_time() -> None:
-    ids = IdSet()
+    ids = TimestampedIdSet()
     ids.add([b"a", b"b"], 10)
     ids.add([b"b", b"c"], 20)
     assert ids.find_present([b"a", b"b", b"c", b"d"]) == {b"a", b"b", b"c"}
