@@ -51,7 +51,7 @@ CREATE INDEX places ON held (place);
 UPLOADED: Final = Notes("brought chunks", RAW)
 DAY_MS: Final = 24 * 3_600_000
 MAX_IDS: Final = 2_000_000
-_ID = 32
+_ID_BYTES = 32
 
 
 class ReadableChunks:
@@ -300,7 +300,7 @@ class UploadedChunks:
         for name, joined in UPLOADED.all(self._store).items():  # sorted, so by time
             moment, owner, _ = name.split(" ")
             at_ms, prefix = int(moment), bytes.fromhex(owner)
-            ids = [prefix + joined[at : at + _ID] for at in range(0, len(joined), _ID)]
+            ids = [prefix + joined[at : at + _ID_BYTES] for at in range(0, len(joined), _ID_BYTES)]
             known.add(ids, at_ms)
             self._batches.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
