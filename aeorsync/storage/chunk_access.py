@@ -41,7 +41,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 LISTED_ACCESS_MS: Final = 3_600_000
 _MAX_BEHIND = 100_000
 """Maximum number of changes applied incrementally. With more, the whole tree is reread."""
-_ROWS = 1000
+_FEED_PAGE_ROWS = 1000
 _SCHEMA = """
 CREATE TABLE held (id BLOB, place INTEGER, PRIMARY KEY (id, place)) WITHOUT ROWID;
 CREATE INDEX places ON held (place);
@@ -133,7 +133,7 @@ class ReadableChunks:
         seq, end = self._seq, view.head.seq
         database.execute("BEGIN")
         while seq < end:
-            rows = self._repository.changes(seq, _ROWS)
+            rows = self._repository.changes(seq, _FEED_PAGE_ROWS)
             keys = {row.key for row in rows if row.seq <= end}
             if not rows:
                 break
