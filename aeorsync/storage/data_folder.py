@@ -36,7 +36,7 @@ from aeorsync.wire.peers import PeerTerms
 DATA_LOCKED = 4
 DATA_UNUSABLE = 5
 CONFIG = 3
-_UNSHOWN = "root.key.new"
+_UNSHOWN_KEY_FILE = "root.key.new"
 _DATABASE = "meta.sqlite3"
 _MOVED = "moved"
 """The file that records the data's new location. It applies once the database is renamed."""
@@ -47,7 +47,7 @@ _KEY_REMEDY = (
     "DATA"
 )
 _KNOWN_FILES = {
-    _UNSHOWN,
+    _UNSHOWN_KEY_FILE,
     "lock",
     "meta.sqlite3",
     "opened",
@@ -99,22 +99,22 @@ class DataFolder:
     def unshown_key(self) -> str | None:
         """Return a root key that was generated but never displayed. It may be invalid."""
         try:
-            return (self.path / _UNSHOWN).read_text("ascii").strip()
+            return (self.path / _UNSHOWN_KEY_FILE).read_text("ascii").strip()
         except (OSError, ValueError):
             return None
 
     def save_unshown_key(self, key: str) -> None:
         """Save a new root key until it is displayed, in case startup fails before then."""
         try:
-            write_once(self.path / _UNSHOWN, f"{key}\n".encode(), mode=0o600)
+            write_once(self.path / _UNSHOWN_KEY_FILE, f"{key}\n".encode(), mode=0o600)
         except OSError as error:
-            text = f"{self.path / _UNSHOWN} cannot be written: {error.strerror}"
+            text = f"{self.path / _UNSHOWN_KEY_FILE} cannot be written: {error.strerror}"
             raise _unusable_data_error(text) from error
 
     def remove_unshown_key(self) -> None:
         """Remove the undisplayed root key. If this fails, the next start displays it again."""
         with suppress(OSError):
-            (self.path / _UNSHOWN).unlink()
+            (self.path / _UNSHOWN_KEY_FILE).unlink()
             sync_folder(self.path)
 
     @property
