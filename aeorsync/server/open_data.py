@@ -43,7 +43,7 @@ from aeorsync.storage.data_folder import (
     DataFolder,
     GrantedJoin,
     Identity,
-    missing_identity,
+    missing_identity_error,
     open_repository,
     read_identity,
     write_identity,
@@ -95,7 +95,7 @@ class IdentityKeys:
                 # Another machine has just initialized the same data, so its identity file must be
                 # copied here.
                 self.file.unlink()
-                raise missing_identity(self.file) from None
+                raise missing_identity_error(self.file) from None
             raise
         return key
 
@@ -280,7 +280,7 @@ def load_or_create_identity(
     if identity is not None:
         return IdentityKeys(file, identity, None)
     if repository is not None and has_run(repository):
-        raise missing_identity(file)
+        raise missing_identity_error(file)
     text, record = new_root_key(SystemClock().now_ms())
     own = Identity(DataFolder.generate_signing_key().to_text(), record)
     identity = write_identity(file, own)

@@ -297,7 +297,7 @@ def read_identity(path: Path) -> Identity | None:
     return identity
 
 
-def missing_identity(path: Path) -> NotYetError:
+def missing_identity_error(path: Path) -> NotYetError:
     """Return the error for a node whose identity file is missing."""
     return _not_yet(
         f"{path} does not exist, but the data belongs to an existing node; nothing was "
