@@ -132,13 +132,13 @@ class DataFolder:
         for link in (path, path / "packs"):
             with suppress(OSError):  # access errors are reported below
                 if link.is_symlink() and not link.exists():
-                    raise _not_yet(
+                    raise _not_ready_error(
                         f"{link} points to {link.readlink()}, which does not exist; nothing "
                         "was changed. Create it, or mount its disk"
                     )
         if not is_there:
             if not path.parent.is_dir():
-                raise _not_yet(
+                raise _not_ready_error(
                     f"{path.parent} does not exist; create it, mount its disk, or choose "
                     "another folder"
                 )
@@ -148,7 +148,7 @@ class DataFolder:
         if not path.is_dir():
             raise _unusable_data_error(f"{path} is not a folder; choose another with -D")
         if os.statvfs(path).f_flag & os.ST_RDONLY:
-            raise _not_yet(f"{path} is on a read-only file system")
+            raise _not_ready_error(f"{path} is on a read-only file system")
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
             raise _unusable_data_error(f"{path} cannot be written to by this user")
         names = {entry.name for entry in path.iterdir()}
@@ -162,7 +162,7 @@ class DataFolder:
         try:
             return self.path.exists()
         except OSError as error:
-            raise _not_yet(f"{self.path} cannot be accessed: {error.strerror}") from error
+            raise _not_ready_error(f"{self.path} cannot be accessed: {error.strerror}") from error
 
     def check_initialized(self) -> None:
         """Check that a node has used this folder and can use it again. Changes nothing."""
@@ -299,7 +299,7 @@ def read_identity(path: Path) -> Identity | None:
 
 def missing_identity_error(path: Path) -> NotYetError:
     """Return the error for a node whose identity file is missing."""
-    return _not_yet(
+    return _not_ready_error(
         f"{path} does not exist, but the data belongs to an existing node; nothing was "
         "changed. With new keys, the node would form a separate cluster. If the file is on a "
         "volume, check that the volume is mounted; or restore the file from a backup, or "
@@ -342,7 +342,7 @@ def _unusable_data_error(text: str) -> StartupError:
     return StartupError(text, DATA_UNUSABLE)
 
 
-def _not_yet(text: str) -> NotYetError:
+def _not_ready_error(text: str) -> NotYetError:
     return NotYetError(text, DATA_UNUSABLE)
 
 
@@ -359,7 +359,7 @@ def open_repository(
     except LockedError as error:
         raise StartupError(error.message, DATA_LOCKED) from error
     except UnavailableError as error:
-        raise _not_yet(error.message) from error
+        raise _not_ready_error(error.message) from error
     except AeorError as error:
         raise StartupError(error.message, DATA_UNUSABLE) from error
     except OSError as error:
