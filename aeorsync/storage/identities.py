@@ -25,7 +25,7 @@ def new_node_id() -> int:
     return randomness.nonzero(53)
 
 
-def is_used(store: Store) -> bool:
+def is_store_used(store: Store) -> bool:
     """Return whether a node has ever used a store."""
     return _ID.read(store) is not None
 

@@ -16,7 +16,7 @@ from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.data_folder import CONFIG, DATA_LOCKED, DATA_UNUSABLE
-from aeorsync.storage.identities import first_head, is_used, new_node_id
+from aeorsync.storage.identities import first_head, is_store_used, new_node_id
 from aeorsync.storage.shared.bucket import SILENCE_S, is_local
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
@@ -57,7 +57,7 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
             lock.release if lock else _release_no_lock,
         )
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
-        if folder is None and is_used(store):
+        if folder is None and is_store_used(store):
             # The data is being moved. With the wrong bucket folder, all chunks would look damaged.
             try:
                 store.require_own_bucket()

@@ -22,7 +22,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.storage.identities import is_used
+from aeorsync.storage.identities import is_store_used
 from aeorsync.storage.store.base import BEFORE_ALL, MISSING, UNREAD
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (
@@ -124,7 +124,7 @@ class Move:
         if gone is not None:
             text = f"the data that was at the target has been moved to {gone}"
             raise ConflictError(f"{text}; nothing was changed. Specify an empty target")
-        if ARRIVING.read(target) is not None or not is_used(target):
+        if ARRIVING.read(target) is not None or not is_store_used(target):
             return False
         arrived = ARRIVED.read(target)
         if arrived is None or target.head().node != self._head.node:
@@ -199,7 +199,7 @@ def require_source(source: Movable) -> None:
     Raises `BusyError` if the node is running, `CorruptError` if its data was moved away or is
     incomplete, and `NotFoundError` if there is no data.
     """
-    if not is_used(source):
+    if not is_store_used(source):
         raise NotFoundError("no node has its data at the source; nothing was changed")
     refuse_moved(source)
     others = source.others()
