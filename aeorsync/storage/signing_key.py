@@ -29,7 +29,7 @@ from aeorsync.storage.store.notes import RAW, TEXT, Note, Notes, NoteStore
 
 JOINED: Final = Notes("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
-_NOTED: Final = Note("signing key", "fingerprint", RAW)
+_KEY_FINGERPRINT: Final = Note("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""
 _NAMES: Final = Note("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
@@ -49,8 +49,8 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
         folder.save_signing_key(folder.generate_signing_key())
     key = folder.read_signing_key()
     bind_key(repository, key, folder.path / "signing.key")
-    if _NOTED.read(repository) != fingerprint(key):
-        _NOTED.write(repository, fingerprint(key))
+    if _KEY_FINGERPRINT.read(repository) != fingerprint(key):
+        _KEY_FINGERPRINT.write(repository, fingerprint(key))
     return key
 
 
@@ -101,7 +101,7 @@ def stay_joined(repository: Repository, key: SigningKey) -> None:
     The node's settings may specify ``--join`` permanently, and joining again could restore the old
     key.
     """
-    last = _NOTED.read(repository)
+    last = _KEY_FINGERPRINT.read(repository)
     for address, known in JOINED.all(repository).items():
         if known == last:
             JOINED.at(address).write(repository, fingerprint(key))
@@ -132,7 +132,7 @@ def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
     _NAMES.remove(repository)
     folder.save_signing_key(key)
     _NAMES.write(repository, key.fingerprint)
-    _NOTED.write(repository, fingerprint(key))
+    _KEY_FINGERPRINT.write(repository, fingerprint(key))
     return key
 
 
