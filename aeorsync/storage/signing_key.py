@@ -31,7 +31,7 @@ JOINED: Final = Notes("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
 _KEY_FINGERPRINT: Final = Note("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""
-_NAMES: Final = Note("signing key", "names", TEXT)
+_CLUSTER_NAMES: Final = Note("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
 _CHOSEN: Final = Note("signing key", "chosen", TEXT)
 """Local record of a different key that the next start may use."""
@@ -57,7 +57,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
 def has_run(repository: Repository) -> bool:
     """Whether a node ever ran with this data; files may also come from ``aeorsync import``."""
     # With an identity file, the first release did not record the key, but did store a schedule.
-    return any(repository.notes(space) for space in (_NAMES.space, "cron"))
+    return any(repository.notes(space) for space in (_CLUSTER_NAMES.space, "cron"))
 
 
 def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
@@ -84,7 +84,7 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
             )
         others = [name for name in names if name != key.fingerprint]
         known = " ".join([key.fingerprint, *others][:_MAX_NAMES])
-        _NAMES.write(repository, known)
+        _CLUSTER_NAMES.write(repository, known)
         _CHOSEN.remove(repository)
 
     repository.commit(remember, alone=True).result()
@@ -129,9 +129,9 @@ def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
     """Give a node that leaves its cluster a new key, and no former names; durable on return."""
     key = folder.generate_signing_key()
     # The next start records a key if none is recorded, so a crash at any point here is safe.
-    _NAMES.remove(repository)
+    _CLUSTER_NAMES.remove(repository)
     folder.save_signing_key(key)
-    _NAMES.write(repository, key.fingerprint)
+    _CLUSTER_NAMES.write(repository, key.fingerprint)
     _KEY_FINGERPRINT.write(repository, fingerprint(key))
     return key
 
@@ -142,4 +142,4 @@ def fingerprint(key: SigningKey) -> bytes:
 
 
 def _names(store: NoteStore) -> list[str]:
-    return (_NAMES.read(store) or "").split()
+    return (_CLUSTER_NAMES.read(store) or "").split()
