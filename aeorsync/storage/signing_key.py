@@ -33,7 +33,7 @@ _KEY_FINGERPRINT: Final = Note("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""
 _CLUSTER_NAMES: Final = Note("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
-_CHOSEN: Final = Note("signing key", "chosen", TEXT)
+_APPROVED_KEY: Final = Note("signing key", "chosen", TEXT)
 """Local record of a different key that the next start may use."""
 _MAX_NAMES: Final = 8
 
@@ -85,14 +85,14 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
         others = [name for name in names if name != key.fingerprint]
         known = " ".join([key.fingerprint, *others][:_MAX_NAMES])
         _CLUSTER_NAMES.write(repository, known)
-        _CHOSEN.remove(repository)
+        _APPROVED_KEY.remove(repository)
 
     repository.commit(remember, alone=True).result()
 
 
 def choose(store: NoteStore, key: SigningKey) -> None:
     """Allow the next start to use this key, whatever key is recorded. Durable on return."""
-    _CHOSEN.write(store, key.fingerprint)
+    _APPROVED_KEY.write(store, key.fingerprint)
 
 
 def stay_joined(repository: Repository, key: SigningKey) -> None:
@@ -112,7 +112,7 @@ def is_expected(store: NoteStore, key: SigningKey) -> bool:
     names = _names(store)
     if names[:1] in ([], [key.fingerprint]):
         return True
-    return _CHOSEN.read(store) == key.fingerprint
+    return _APPROVED_KEY.read(store) == key.fingerprint
 
 
 def is_last_key(store: NoteStore, key: SigningKey) -> bool:
