@@ -54,7 +54,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     JOINED,
     bind_key,
-    choose,
+    approve_key,
     fingerprint,
     former_names,
     has_run,
@@ -299,7 +299,7 @@ def _load_keys(
             folder, repository, cluster_key
         ):
             APART.write(repository, value=True)
-        choose(repository, cluster_key)
+        approve_key(repository, cluster_key)
         folder.save_signing_key(cluster_key)
     if keys is not None:
         if keys.new_root_key is not None:

@@ -9,7 +9,7 @@ therefore generated only for new data, and existing data continues with its reco
     has run before               accepted      rejected         rejected
     has run, predates this check recorded      recorded         rejected
 
-A different key is accepted once it has been chosen explicitly (`choose`), with ``aeorsync key
+A different key is accepted once it has been chosen explicitly (`approve_key`), with ``aeorsync key
 import`` or by joining a cluster. It does not matter whether the key is in the data folder or in an
 identity file.
 """
@@ -90,7 +90,7 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
     repository.commit(remember, alone=True).result()
 
 
-def choose(store: NoteStore, key: SigningKey) -> None:
+def approve_key(store: NoteStore, key: SigningKey) -> None:
     """Allow the next start to use this key, whatever key is recorded. Durable on return."""
     _APPROVED_KEY.write(store, key.fingerprint)
 

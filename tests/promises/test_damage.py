@@ -21,7 +21,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import choose, load_or_create_key
+from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.support.cycles import noise, remove
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.tools.length import TIMES
@@ -343,7 +343,7 @@ def test_a_signing_key_of_an_older_version_is_read_and_another_one_may_be_import
     (tmp_path / "signing.key").write_text(old.to_text() + "\n")
     assert load_or_create_key(folder, repository) == old
     other = DataFolder.generate_signing_key()
-    choose(repository, other)
+    approve_key(repository, other)
     folder.save_signing_key(other)
     assert load_or_create_key(folder, repository) == other
     repository.close()

@@ -11,7 +11,7 @@ from aeorsync.server.open_data import load_or_create_identity
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
     bind_key,
-    choose,
+    approve_key,
     former_names,
     has_run,
     leave_key,
@@ -41,7 +41,7 @@ def test_new_data_accepts_any_key_and_then_rejects_other_keys(node, keys):
 
 def test_key_changes_only_to_the_explicitly_chosen_key(node, keys):
     bind_key(node, keys[0], FILE)
-    choose(node, keys[1])
+    approve_key(node, keys[1])
     with pytest.raises(StartupError):
         bind_key(node, keys[2], FILE)
     bind_key(node, keys[0], FILE)  # the import was interrupted before it wrote the file

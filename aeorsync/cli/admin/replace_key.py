@@ -28,7 +28,7 @@ from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     bind_key,
-    choose,
+    approve_key,
     is_expected,
     is_last_key,
     stay_joined,
@@ -63,7 +63,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
                 is_agreed=is_agreed,
             )
         if repository is not None:
-            choose(repository, key)
+            approve_key(repository, key)
         root_key = None
         if file is None:
             # Otherwise an unfinished join would restore the key of that cluster at the next start.
