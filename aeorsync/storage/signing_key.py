@@ -95,7 +95,7 @@ def approve_key(store: NoteStore, key: SigningKey) -> None:
     _APPROVED_KEY.write(store, key.fingerprint)
 
 
-def stay_joined(repository: Repository, key: SigningKey) -> None:
+def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
     """Prevent a node with a manually imported key from rejoining where it joined before.
 
     The node's settings may specify ``--join`` permanently, and joining again could restore the old

@@ -31,7 +31,7 @@ from aeorsync.storage.signing_key import (
     approve_key,
     is_expected,
     is_last_key,
-    stay_joined,
+    prevent_rejoin,
 )
 from aeorsync.storage.store.lock import FolderLock
 
@@ -73,7 +73,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             root_key = _save_key_in_identity_file(file, key)
         if repository is not None:
             bind_key(repository, key, location)
-            stay_joined(repository, key)
+            prevent_rejoin(repository, key)
     text = f"{location} has the signing key {key.fingerprint} now"
     if old is not None:
         text += (
