@@ -73,7 +73,7 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
         names = _names(repository)
         if names[:1] == [key.fingerprint]:
             return
-        if not is_expected(repository, key):
+        if not is_accepted_key(repository, key):
             raise StartupError(
                 f"{file} has the signing key {key.fingerprint}, but the data belongs to "
                 f"cluster {names[0]}; nothing was changed. Restore the correct file. To "
@@ -107,7 +107,7 @@ def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
             JOINED.at(address).write(repository, fingerprint(key))
 
 
-def is_expected(store: NoteStore, key: SigningKey) -> bool:
+def is_accepted_key(store: NoteStore, key: SigningKey) -> bool:
     """Whether the data may be used with this key, wherever the key is stored."""
     names = _names(store)
     if names[:1] in ([], [key.fingerprint]):

@@ -20,7 +20,7 @@ from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.identities import first_head, new_node_id
 from aeorsync.storage.records.accounts import new_root_key
-from aeorsync.storage.signing_key import is_expected
+from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
 from aeorsync.storage.store.movable import GONE, Movable
@@ -141,7 +141,7 @@ def _signing_key(folder: DataFolder, file: Path, source: Movable) -> SigningKey:
 
 
 def _check_key(source: Movable, key: SigningKey, file: Path) -> None:
-    if not is_expected(source, key):
+    if not is_accepted_key(source, key):
         text = (
             f"{file} has a different signing key than this node last used, so peers would "
             "reject it; nothing was changed. Pass the node's own identity file, or a new "

@@ -29,7 +29,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     bind_key,
     approve_key,
-    is_expected,
+    is_accepted_key,
     is_last_key,
     prevent_rejoin,
 )
@@ -47,7 +47,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     location = folder.path if file is None else file
     with _lock_stopped_node(settings, folder) as repository:
         old = _current_signing_key(folder, file)
-        if old == key and (repository is None or is_expected(repository, key)):
+        if old == key and (repository is None or is_accepted_key(repository, key)):
             text = f"{location} has the signing key {key.fingerprint} already; nothing was changed"
             result = {"fingerprint": key.fingerprint, "replaced": False}
             print_response(result, lambda _: [Text(text)], as_json=as_json)
