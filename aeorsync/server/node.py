@@ -72,7 +72,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import RoleSettings
 from aeorsync.storage.records.sync_history import SyncHistory
-from aeorsync.storage.signing_key import former_names
+from aeorsync.storage.signing_key import former_cluster_names
 
 log = get_logger(__name__)
 
@@ -270,7 +270,7 @@ async def _start(
         sync_stats=sync_stats,
         counters=counters,
         gc_interval=settings.gc_interval,
-        previous_fingerprints=await bridge.run(former_names, data.repository, data.key),
+        previous_fingerprints=await bridge.run(former_cluster_names, data.repository, data.key),
         address=known_external_url(settings, port),
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,

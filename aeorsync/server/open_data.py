@@ -56,7 +56,7 @@ from aeorsync.storage.signing_key import (
     bind_key,
     approve_key,
     fingerprint,
-    former_names,
+    former_cluster_names,
     has_run,
     load_or_create_key,
 )
@@ -215,7 +215,7 @@ async def join_existing(
         return None
     if not settings.merge and settings.join_token is not None:
         key = _current_signing_key(folder, identity)
-        names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
+        names = [] if key is None else [key.fingerprint, *former_cluster_names(repository, key)]
         own_token = None if key is None else partial(peer_token, key, SystemClock())
         await require_consent(
             repository, names, settings.join, settings.join_token, own_token, dial

@@ -120,7 +120,7 @@ def is_last_key(store: NoteStore, key: SigningKey) -> bool:
     return _names(store)[:1] == [key.fingerprint]
 
 
-def former_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
+def former_cluster_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
     """Return the cluster's names under earlier signing keys, latest first."""
     return tuple(name for name in _names(store) if name != key.fingerprint)
 

@@ -12,7 +12,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
     bind_key,
     approve_key,
-    former_names,
+    former_cluster_names,
     has_run,
     leave_key,
     load_or_create_key,
@@ -46,7 +46,7 @@ def test_key_changes_only_to_the_explicitly_chosen_key(node, keys):
         bind_key(node, keys[2], FILE)
     bind_key(node, keys[0], FILE)  # the import was interrupted before it wrote the file
     bind_key(node, keys[1], FILE)
-    assert former_names(node, keys[1]) == (keys[0].fingerprint,)
+    assert former_cluster_names(node, keys[1]) == (keys[0].fingerprint,)
     with pytest.raises(StartupError):
         bind_key(node, keys[0], FILE)
 
