@@ -125,7 +125,7 @@ def former_cluster_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
     return tuple(name for name in _names(store) if name != key.fingerprint)
 
 
-def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
+def replace_key_on_leave(folder: DataFolder, repository: Repository) -> SigningKey:
     """Give a node that leaves its cluster a new key, and no former names; durable on return."""
     key = folder.generate_signing_key()
     # The next start records a key if none is recorded, so a crash at any point here is safe.

@@ -14,7 +14,7 @@ from aeorsync.storage.signing_key import (
     approve_key,
     former_cluster_names,
     has_run,
-    leave_key,
+    replace_key_on_leave,
     load_or_create_key,
 )
 from tests.support.repositories import memory_repository, put
@@ -75,14 +75,14 @@ def test_interrupted_leave_keeps_a_usable_key(node, tmp_path, keys):
     folder.save_signing_key(keys[0])
     assert load_or_create_key(folder, node) == keys[0]
     with patch.object(folder, "save_signing_key", side_effect=OSError), pytest.raises(OSError):
-        leave_key(folder, node)
+        replace_key_on_leave(folder, node)
     assert load_or_create_key(folder, node) == keys[0]
-    assert leave_key(folder, node) == load_or_create_key(folder, node) != keys[0]
+    assert replace_key_on_leave(folder, node) == load_or_create_key(folder, node) != keys[0]
 
 
 def test_a_node_that_left_refuses_the_identity_file_of_its_old_cluster(node, tmp_path, keys):
     bind_key(node, keys[0], FILE)
-    leave_key(DataFolder(tmp_path), node)
+    replace_key_on_leave(DataFolder(tmp_path), node)
     with pytest.raises(StartupError, match=f"{FILE} has the signing key"):
         bind_key(node, keys[0], FILE)
 

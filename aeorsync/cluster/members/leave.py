@@ -24,7 +24,7 @@ from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.records.members import JOINING, REMOVED, Members
 from aeorsync.storage.records.placement import EVERYWHERE
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import JOINED, leave_key
+from aeorsync.storage.signing_key import JOINED, replace_key_on_leave
 
 MAX_EXAMPLES: Final = 10
 
@@ -36,7 +36,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     again by the mesh. Calling this again completes it.
     """
     folder.remove_granted_join()
-    key = leave_key(folder, repository)
+    key = replace_key_on_leave(folder, repository)
     book = LinkStore(repository)
     for link in book.links():
         book.remove(link)
