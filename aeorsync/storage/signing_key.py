@@ -70,7 +70,7 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
     """
 
     def remember(_: Draft) -> None:
-        names = _names(repository)
+        names = _cluster_names(repository)
         if names[:1] == [key.fingerprint]:
             return
         if not is_accepted_key(repository, key):
@@ -109,7 +109,7 @@ def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
 
 def is_accepted_key(store: NoteStore, key: SigningKey) -> bool:
     """Whether the data may be used with this key, wherever the key is stored."""
-    names = _names(store)
+    names = _cluster_names(store)
     if names[:1] in ([], [key.fingerprint]):
         return True
     return _APPROVED_KEY.read(store) == key.fingerprint
@@ -117,12 +117,12 @@ def is_accepted_key(store: NoteStore, key: SigningKey) -> bool:
 
 def is_last_key(store: NoteStore, key: SigningKey) -> bool:
     """Whether the node is known to have run with this key last."""
-    return _names(store)[:1] == [key.fingerprint]
+    return _cluster_names(store)[:1] == [key.fingerprint]
 
 
 def former_cluster_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
     """Return the cluster's names under earlier signing keys, latest first."""
-    return tuple(name for name in _names(store) if name != key.fingerprint)
+    return tuple(name for name in _cluster_names(store) if name != key.fingerprint)
 
 
 def replace_key_on_leave(folder: DataFolder, repository: Repository) -> SigningKey:
@@ -141,5 +141,5 @@ def fingerprint(key: SigningKey) -> bytes:
     return blake3(key.seed, derive_key_context="aeorsync 2026 key fingerprint").digest()
 
 
-def _names(store: NoteStore) -> list[str]:
+def _cluster_names(store: NoteStore) -> list[str]:
     return (_CLUSTER_NAMES.read(store) or "").split()
