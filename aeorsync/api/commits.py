@@ -61,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import origins
-from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, Put, error_path
+from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, PutChange, error_path
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
@@ -351,7 +351,7 @@ def build_change_batch(
     contents = node.repository.assemble_files(plans, KnownHashes(chunks.hashes, old, denied))
     kinds = _media_types(node.repository, plans, chunks)
     files = [
-        Put(path, _file_state(file, content, kind), base)
+        PutChange(path, _file_state(file, content, kind), base)
         for (path, base), file, content, kind in zip(
             targets, request.files, contents, kinds, strict=True
         )
@@ -433,11 +433,11 @@ def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
     return FileState(content, kept, file.executable, mtime, has_exact_mode=file.exact_mode)
 
 
-def _symlink_change(node: Node, caller: Caller, item: CommitLink) -> Put:
+def _symlink_change(node: Node, caller: Caller, item: CommitLink) -> PutChange:
     path, base = _path_and_base(node, caller, item, Op.CREATE, Op.UPDATE)
     with error_path(item.path):
         content = check_target(path, item.target)
-        return Put(
+        return PutChange(
             path, LinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base
         )
 

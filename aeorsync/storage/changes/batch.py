@@ -41,7 +41,7 @@ from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions
 
 
-class Put(msgspec.Struct, frozen=True, gc=False):
+class PutChange(msgspec.Struct, frozen=True, gc=False):
     """A file or symlink to create or replace. For ``base``, see `Conditions`."""
 
     path: TreePath
@@ -73,7 +73,7 @@ class Batch:
     access: Access
     deletes: Sequence[Delete] = ()  # paths to delete, deepest first
     folders: Sequence[Folder] = ()
-    puts: Sequence[Put] = ()  # files to write, then symlinks
+    puts: Sequence[PutChange] = ()  # files to write, then symlinks
     # Reject the whole batch if a path has a version that its base does not cover. If false, that
     # version remains as a conflict.
     rejects_conflicts: bool = False
@@ -216,7 +216,7 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
 
 
 def _find_matching_versions(
-    draft: Draft, batch: Batch, path: TreePath, changes: Sequence[Put]
+    draft: Draft, batch: Batch, path: TreePath, changes: Sequence[PutChange]
 ) -> list[Version] | None:
     """Return the existing versions that match several changes of one path, winner last.
 
@@ -236,7 +236,7 @@ def _find_matching_versions(
 
 
 def _put(
-    draft: Draft, batch: Batch, change: Put, *, is_again: bool = False, has_folder: bool = False
+    draft: Draft, batch: Batch, change: PutChange, *, is_again: bool = False, has_folder: bool = False
 ) -> Done:
     path, state = change.path, change.state
     require_put(draft, path, batch.access)

@@ -18,7 +18,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
 from aeorsync.storage.changes import identity, moves, private_moves
-from aeorsync.storage.changes.batch import Batch, Outcome, Put
+from aeorsync.storage.changes.batch import Batch, Outcome, PutChange
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
@@ -62,7 +62,7 @@ def run(draft: Draft, links: moves.Links, changes: Batch, origins: Sequence[Orig
 
 
 def _file_moves(
-    draft: Draft, origins: Sequence[Origin], puts: Mapping[TreePath, Put], access: Access
+    draft: Draft, origins: Sequence[Origin], puts: Mapping[TreePath, PutChange], access: Access
 ) -> Iterator[Move]:
     """Yield the accepted moves of files and symlinks."""
     for origin in origins:
@@ -128,13 +128,13 @@ def _set_identity(draft: Draft, directory: TreePath, created: int) -> None:
         draft.write(directory, state, visible.winner.context if visible.losers else None)
 
 
-def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[Put]:
+def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[PutChange]:
     """Yield the puts with their identities. A second put of a path is another client's version."""
     left = dict(created)
     for put in changes.puts:
         if put.path in left:
             state = msgspec.structs.replace(put.state, created=left.pop(put.path))
-            yield Put(put.path, state, put.base)
+            yield PutChange(put.path, state, put.base)
         else:
             yield put
 

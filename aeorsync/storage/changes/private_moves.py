@@ -20,7 +20,7 @@ from aeorsync.core.paths import TreePath, ancestors, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_marker_type
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
-from aeorsync.storage.changes.batch import Batch, Outcome, Put, error_path
+from aeorsync.storage.changes.batch import Batch, Outcome, PutChange, error_path
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_leaf
@@ -129,7 +129,7 @@ def _last_names(path: TreePath, count: int) -> tuple[str, ...]:
     return tuple(path.rsplit("/", count)[1:])
 
 
-def _as_marker(put: Put) -> Put:
+def _as_marker(put: PutChange) -> PutChange:
     """Give a file the media type of a marker file; a synced folder does not send media types."""
     if not isinstance(put.state, FileState):
         return put

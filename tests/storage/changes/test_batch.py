@@ -11,7 +11,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, Put, run
+from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, PutChange, run
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -19,18 +19,18 @@ from tests.storage.shortcuts import conflict, sides, text, texts, winner
 from tests.support.repositories import do, entry_at, exchange, files, get, put, put_many
 
 
-def stated(node: Repository, path: str, data: bytes, base: Vector | None = None, **state) -> Put:
-    return Put(path, FileState(node.store_bytes(data), "text/plain", **state), base)
+def stated(node: Repository, path: str, data: bytes, base: Vector | None = None, **state) -> PutChange:
+    return PutChange(path, FileState(node.store_bytes(data), "text/plain", **state), base)
 
 
-def link(path: str, base: Vector | None = None, **state: object) -> Put:
-    return Put(path, LinkState("x", Content(content_hash(b"x"), 1), **state), base)
+def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
+    return PutChange(path, LinkState("x", Content(content_hash(b"x"), 1), **state), base)
 
 
 def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
-    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, Folder, Put)]
+    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, Folder, PutChange)]
     return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
 
 
