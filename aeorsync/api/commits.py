@@ -61,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import origins
-from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, PutChange, error_path
+from aeorsync.storage.changes.batch import Batch, Delete, Done, FolderChange, Outcome, PutChange, error_path
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
@@ -414,9 +414,9 @@ def _non_root_path(text: str) -> TreePath:
     return path
 
 
-def _folder_change(item: CommitFolder) -> Folder:
+def _folder_change(item: CommitFolder) -> FolderChange:
     with error_path(item.path):
-        return Folder(
+        return FolderChange(
             _non_root_path(item.path),
             _clamp_optional_mtime(item.mtime_ns),
             parse_closed(item.mode),
@@ -448,7 +448,7 @@ def _clamp_optional_mtime(mtime_ns: int | None) -> int | None:
 
 def _reject_duplicate_paths(
     deletes: Sequence[Delete],
-    folders: Sequence[Folder],
+    folders: Sequence[FolderChange],
     puts: Iterable[tuple[TreePath, Vector | None]],
 ) -> None:
     """Reject duplicate paths, except folders and files with different bases."""

@@ -49,7 +49,7 @@ class PutChange(msgspec.Struct, frozen=True, gc=False):
     base: Vector | None = None
 
 
-class Folder(msgspec.Struct, frozen=True, gc=False):
+class FolderChange(msgspec.Struct, frozen=True, gc=False):
     """A folder to create."""
 
     path: TreePath
@@ -72,7 +72,7 @@ class Batch:
 
     access: Access
     deletes: Sequence[Delete] = ()  # paths to delete, deepest first
-    folders: Sequence[Folder] = ()
+    folders: Sequence[FolderChange] = ()
     puts: Sequence[PutChange] = ()  # files to write, then symlinks
     # Reject the whole batch if a path has a version that its base does not cover. If false, that
     # version remains as a conflict.
@@ -177,7 +177,7 @@ def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> No
 # Creating
 
 
-def _make_folder(draft: Draft, batch: Batch, change: Folder) -> Done:
+def _make_folder(draft: Draft, batch: Batch, change: FolderChange) -> Done:
     path = change.path
     with error_path(path):
         if draft.live(path) is None or not batch.access.may_list(path):

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, PutChange, run
+from aeorsync.storage.changes.batch import Batch, Delete, Done, FolderChange, Outcome, PutChange, run
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -30,7 +30,7 @@ def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
 def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
-    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, Folder, PutChange)]
+    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, FolderChange, PutChange)]
     return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
 
 
@@ -63,7 +63,7 @@ def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool)
         stated(node, "/new", b"3", base=(), mtime=6),
         link("/l", base=()),
         Delete("/gone", put(node, "/gone", b"1").context),
-        Folder("/f"),
+        FolderChange("/f"),
     )
     first, head = commit(node, *changes, refuses=refuses), node.head
     assert (texts(node, "/a"), any(done.is_conflict for done in first.puts)) == ([b"2"], False)
@@ -253,7 +253,7 @@ def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int)
         with patch.object(
             draft, "write", wraps=draft.write, side_effect=[*[DEFAULT] * writes, ZeroDivisionError]
         ):
-            run(draft, Batch(EVERYTHING, [Delete("/a")], [Folder("/f")], puts))
+            run(draft, Batch(EVERYTHING, [Delete("/a")], [FolderChange("/f")], puts))
         raise ZeroDivisionError
 
     assert isinstance(node.commit(failing).exception(30), ZeroDivisionError)
@@ -277,6 +277,6 @@ def test_concurrent_edits_are_all_kept_when_conflicts_are_allowed(node: Reposito
 
 
 def test_links_and_folders_have_the_times_they_were_given(node: Repository) -> None:
-    commit(node, link("/l", mtime=5), Folder("/f", 7))
+    commit(node, link("/l", mtime=5), FolderChange("/f", 7))
     made = [winner(node, path) for path in ("/l", "/f")]
     assert [(one.kind, one.mtime) for one in made] == [(Kind.SYMLINK, 5), (Kind.DIRECTORY, 7)]

@@ -12,7 +12,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, Kind, Version, covers
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes.batch import Batch, Delete, Folder, Outcome, PutChange
+from aeorsync.storage.changes.batch import Batch, Delete, FolderChange, Outcome, PutChange
 from aeorsync.storage.changes.batch import run as run_bundle
 from aeorsync.storage.changes.operations import (
     Conditions,
@@ -298,7 +298,7 @@ async def _bundle(
             for kind, path, _ in changes
             if kind == "delete"
         ],
-        [Folder(parse(path)) for kind, path, _ in changes if kind == "folder"],
+        [FolderChange(parse(path)) for kind, path, _ in changes if kind == "folder"],
         [
             PutChange(
                 parse(path),
