@@ -61,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import origins
-from aeorsync.storage.changes.batch import Batch, Delete, Done, FolderChange, Outcome, PutChange, error_path
+from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, error_path
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
@@ -334,7 +334,7 @@ def build_change_batch(
         AeorError: A change is invalid. ``path`` in the details identifies it.
     """
     deletes = [
-        Delete(*_path_and_base(node, caller, item, Op.DELETE), item.folder, item.confirmed)
+        DeleteChange(*_path_and_base(node, caller, item, Op.DELETE), item.folder, item.confirmed)
         for item in request.deletes
     ]
     folders = [_folder_change(item) for item in request.folders]
@@ -447,7 +447,7 @@ def _clamp_optional_mtime(mtime_ns: int | None) -> int | None:
 
 
 def _reject_duplicate_paths(
-    deletes: Sequence[Delete],
+    deletes: Sequence[DeleteChange],
     folders: Sequence[FolderChange],
     puts: Iterable[tuple[TreePath, Vector | None]],
 ) -> None:

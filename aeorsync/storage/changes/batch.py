@@ -57,7 +57,7 @@ class FolderChange(msgspec.Struct, frozen=True, gc=False):
     closed: int = 0  # read permissions to remove; see `core.modes`
 
 
-class Delete(msgspec.Struct, frozen=True, gc=False):
+class DeleteChange(msgspec.Struct, frozen=True, gc=False):
     """A path to delete."""
 
     path: TreePath
@@ -71,7 +71,7 @@ class Batch:
     """The changes that one client requests."""
 
     access: Access
-    deletes: Sequence[Delete] = ()  # paths to delete, deepest first
+    deletes: Sequence[DeleteChange] = ()  # paths to delete, deepest first
     folders: Sequence[FolderChange] = ()
     puts: Sequence[PutChange] = ()  # files to write, then symlinks
     # Reject the whole batch if a path has a version that its base does not cover. If false, that
@@ -133,7 +133,7 @@ class error_path:  # noqa: N801 - used like a function, thousands of times a com
 # Deleting
 
 
-def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
+def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
     path = change.path
     with error_path(path):
         if path == ROOT:
@@ -162,7 +162,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
         return _build_result(draft, batch, path, version, len(visible.losers))
 
 
-def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> None:
+def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: DeleteChange) -> None:
     """Reject a deletion whose base has versions that have not reached this node yet."""
     if change.base is None or batch.known is None:
         return

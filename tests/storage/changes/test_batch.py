@@ -11,7 +11,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import Batch, Delete, Done, FolderChange, Outcome, PutChange, run
+from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, run
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -30,7 +30,7 @@ def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
 def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
-    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (Delete, FolderChange, PutChange)]
+    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (DeleteChange, FolderChange, PutChange)]
     return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
 
 
@@ -62,7 +62,7 @@ def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool)
         stated(node, "/a", b"2", put(node, "/a", b"1").context, mtime=5, executable=True),
         stated(node, "/new", b"3", base=(), mtime=6),
         link("/l", base=()),
-        Delete("/gone", put(node, "/gone", b"1").context),
+        DeleteChange("/gone", put(node, "/gone", b"1").context),
         FolderChange("/f"),
     )
     first, head = commit(node, *changes, refuses=refuses), node.head
@@ -99,7 +99,7 @@ def test_making_both_versions_equal_resolves_the_conflict(node: Repository) -> N
 
 def test_an_edit_brings_back_what_was_deleted_meanwhile(node: Repository) -> None:
     base = put(node, "/f", b"1")
-    commit(node, Delete("/f"))
+    commit(node, DeleteChange("/f"))
     assert edit(node, b"2", base).is_conflict
     assert get(node, "/f") == b"2"
 
@@ -108,7 +108,7 @@ def test_an_edit_brings_back_what_was_deleted_meanwhile(node: Repository) -> Non
 
 
 def test_delete_does_not_remove_an_unseen_version(node: Repository) -> None:
-    late = Delete("/f", put(node, "/f", b"1").context)
+    late = DeleteChange("/f", put(node, "/f", b"1").context)
     put(node, "/f", b"2")
     with pytest.raises(PreconditionError):
         commit(node, late, refuses=True)
@@ -124,7 +124,7 @@ def test_delete_does_not_remove_an_unseen_version(node: Repository) -> None:
 def test_to_delete_one_side_does_not_drop_the_other(
     node: Repository, side: int, stays: bytes
 ) -> None:
-    commit(node, Delete("/f", conflict(node, "/f")[side].context))
+    commit(node, DeleteChange("/f", conflict(node, "/f")[side].context))
     assert texts(node) == [stays]
 
 
@@ -132,10 +132,10 @@ def test_deleting_a_version_that_has_not_arrived_is_rejected(
     node: Repository, other: Repository
 ) -> None:
     """Otherwise the deletion would be confirmed, and the file would reappear on arrival."""
-    early = Delete("/a", put(other, "/a", b"not there yet").context)
+    early = DeleteChange("/a", put(other, "/a", b"not there yet").context)
     put(node, "/b", b"stays")
     with pytest.raises(StaleError, match="not here yet") as caught:
-        commit(node, Delete("/b"), early, knows=True)
+        commit(node, DeleteChange("/b"), early, knows=True)
     assert (caught.value.path, files(node)) == ("/a", {"/b": b"stays"})
     exchange(other, node)
     commit(node, early, knows=True)
@@ -144,8 +144,8 @@ def test_deleting_a_version_that_has_not_arrived_is_rejected(
 
 
 def test_deleting_a_missing_or_expired_path_succeeds(node: Repository) -> None:
-    assert commit(node, Delete("/never")).deletes == [Done("/never")]
-    gone = Delete("/a", put(node, "/a", b"1").context)
+    assert commit(node, DeleteChange("/never")).deletes == [Done("/never")]
+    gone = DeleteChange("/a", put(node, "/a", b"1").context)
     commit(node, gone, knows=True)
     commit(node, gone, knows=True)
     assert node.forget([(b"a", entry_at(node, "/a"))]).result(30) == 1
@@ -158,24 +158,24 @@ def test_deleting_a_non_empty_folder_rejects_the_whole_batch(
 ) -> None:
     put_many(node, ["/b", "/d/a", "/d/e/b"])
     with pytest.raises(BadRequestError) as caught:
-        commit(node, Delete("/b"), Delete("/d"))
+        commit(node, DeleteChange("/b"), DeleteChange("/d"))
     assert (caught.value.path, get(node, "/b")) == ("/d", b"x")
-    commit(node, *map(Delete, ("/d/a", "/d/e/b", "/d/e", "/d")))
+    commit(node, *map(DeleteChange, ("/d/a", "/d/e/b", "/d/e", "/d")))
     assert not visible_versions(entry_at(node, "/d")).is_live
 
 
 def test_a_file_that_became_a_folder_is_not_deleted_as_a_file(node: Repository) -> None:
     base = put(node, "/a", b"1").context
-    commit(node, Delete("/a"))
+    commit(node, DeleteChange("/a"))
     put(node, "/a/inside", b"2")
-    commit(node, Delete("/a", base))
+    commit(node, DeleteChange("/a", base))
     assert get(node, "/a/inside") == b"2"
 
 
 def test_a_path_may_change_its_kind_in_one_step(node: Repository) -> None:
     put_many(node, ["/x", "/y/inside"])
     new = stated(node, "/x/inside", b"2", base=()), stated(node, "/y", b"file now", base=())
-    commit(node, *new, *map(Delete, ("/x", "/y/inside", "/y")))
+    commit(node, *new, *map(DeleteChange, ("/x", "/y/inside", "/y")))
     assert files(node) == {"/x/inside": b"2", "/y": b"file now"}
 
 
@@ -191,7 +191,7 @@ def test_reject_conflicts_mode_accepts_current_bases(node: Repository) -> None:
 
 SINCE = {
     "edited": lambda node: put(node, "/a", b"2"),
-    "deleted": lambda node: commit(node, Delete("/a")),
+    "deleted": lambda node: commit(node, DeleteChange("/a")),
     "touched": lambda node: put(node, "/a", b"1", mtime=7),
     "made": lambda _: None,
 }
@@ -227,7 +227,7 @@ def test_committed_version_is_replaced_only_by_a_writer_that_saw_it(
             # For equal contents, the author does not matter.
             base, data = knows.get((who, path), ()), f"{who} {draw.randrange(3)}".encode()
             changes.append(
-                draw.choice([Delete(path, base), stated(node, path, data, base, mtime=number)])
+                draw.choice([DeleteChange(path, base), stated(node, path, data, base, mtime=number)])
             )
         outcome, head = commit(node, *changes), node.head
         again = commit(node, *changes)
@@ -253,7 +253,7 @@ def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int)
         with patch.object(
             draft, "write", wraps=draft.write, side_effect=[*[DEFAULT] * writes, ZeroDivisionError]
         ):
-            run(draft, Batch(EVERYTHING, [Delete("/a")], [FolderChange("/f")], puts))
+            run(draft, Batch(EVERYTHING, [DeleteChange("/a")], [FolderChange("/f")], puts))
         raise ZeroDivisionError
 
     assert isinstance(node.commit(failing).exception(30), ZeroDivisionError)

@@ -12,7 +12,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, Kind, Version, covers
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes.batch import Batch, Delete, FolderChange, Outcome, PutChange
+from aeorsync.storage.changes.batch import Batch, DeleteChange, FolderChange, Outcome, PutChange
 from aeorsync.storage.changes.batch import run as run_bundle
 from aeorsync.storage.changes.operations import (
     Conditions,
@@ -294,7 +294,7 @@ async def _bundle(
     bundle = Batch(
         MAY_ALL,
         [
-            Delete(parse(path), run.base(client, path)[0])
+            DeleteChange(parse(path), run.base(client, path)[0])
             for kind, path, _ in changes
             if kind == "delete"
         ],
