@@ -103,7 +103,7 @@ class Outcome:
     puts: list[Done]
 
 
-def run(draft: Draft, batch: Batch) -> Outcome:
+def apply_batch(draft: Draft, batch: Batch) -> Outcome:
     """Apply a batch. An error names the ``path`` of the change that failed."""
     deleted = [_delete(draft, batch, change) for change in batch.deletes]
     confirmations.confirm(draft, (to_key(one.path) for one in batch.deletes if one.is_confirmed))

@@ -59,21 +59,21 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
 
 
 def run(draft: Draft, changes: Batch) -> Outcome:
-    """Call `batch.run`, and move the stores of the marker files that the batch moves."""
+    """Call `batch.apply_batch`, and move the stores of the marker files that the batch moves."""
     moves = _find_moved_markers(draft, changes)
     if not moves:
-        return batch.run(draft, changes)
+        return batch.apply_batch(draft, changes)
     # These directories are empty only after the stores have left.
     holding = {path for root in moves for path in (private_store_path(root), *ancestors(root))}
     early = [one for one in changes.deletes if one.path not in holding]
     late = [one for one in changes.deletes if one.path in holding]
     targets = set(moves.values())
     puts = [_as_marker(put) if put.path in targets else put for put in changes.puts]
-    outcome = batch.run(draft, replace(changes, deletes=early, puts=puts))
+    outcome = batch.apply_batch(draft, replace(changes, deletes=early, puts=puts))
     for root, to in moves.items():
         with error_path(to):
             move_store(draft, root, to, changes.access)
-    rest = batch.run(draft, replace(changes, deletes=late, folders=(), puts=()))
+    rest = batch.apply_batch(draft, replace(changes, deletes=late, folders=(), puts=()))
     done = {one.path: one for one in (*outcome.deletes, *rest.deletes)}
     return replace(outcome, deletes=[done[one.path] for one in changes.deletes])
 

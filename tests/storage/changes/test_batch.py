@@ -11,7 +11,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, run
+from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, apply_batch
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -31,7 +31,7 @@ def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
     kinds = [[one for one in changes if isinstance(one, kind)] for kind in (DeleteChange, FolderChange, PutChange)]
-    return do(node, run, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
+    return do(node, apply_batch, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
 
 
 def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False) -> Done:
@@ -253,7 +253,7 @@ def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int)
         with patch.object(
             draft, "write", wraps=draft.write, side_effect=[*[DEFAULT] * writes, ZeroDivisionError]
         ):
-            run(draft, Batch(EVERYTHING, [DeleteChange("/a")], [FolderChange("/f")], puts))
+            apply_batch(draft, Batch(EVERYTHING, [DeleteChange("/a")], [FolderChange("/f")], puts))
         raise ZeroDivisionError
 
     assert isinstance(node.commit(failing).exception(30), ZeroDivisionError)

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.versions import Version
 from aeorsync.errors import NotFoundError
-from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, run
+from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batch
 from aeorsync.storage.changes.resolve import give_up, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
@@ -20,7 +20,7 @@ from tests.support.repositories import do, exchange, get, memory_repository, pul
 
 def delete(node: Repository, version: Version, who: int = 0) -> Done:
     batch = Batch(EVERYTHING, deletes=[DeleteChange("/f", version.context)])
-    return node.commit(lambda draft: run(draft, batch), Intent(author=who)).result(30).deletes[0]
+    return node.commit(lambda draft: apply_batch(draft, batch), Intent(author=who)).result(30).deletes[0]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, Kind, Version, covers
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes.batch import Batch, DeleteChange, FolderChange, Outcome, PutChange
-from aeorsync.storage.changes.batch import run as run_bundle
+from aeorsync.storage.changes.batch import apply_batch as run_bundle
 from aeorsync.storage.changes.operations import (
     Conditions,
     FileState,
