@@ -145,7 +145,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
         visible = live_versions(entry)
         if entry is None or visible is None or is_gone(draft, path, entry, base):
             # The deleted version is gone, or was replaced by one that the client has not seen.
-            _refuse_not_arrived(batch, entry, change)
+            _require_base_arrived(batch, entry, change)
             return Done(path, is_conflict=visible is not None and bool(visible.losers))
         if change.is_folder and visible.winner.kind != Kind.DIRECTORY:
             return Done(path, is_conflict=bool(visible.losers))
@@ -162,7 +162,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
         return _build_result(draft, batch, path, version, len(visible.losers))
 
 
-def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: DeleteChange) -> None:
+def _require_base_arrived(batch: Batch, entry: Entry | None, change: DeleteChange) -> None:
     """Reject a deletion whose base has versions that have not reached this node yet."""
     if change.base is None or batch.known is None:
         return
