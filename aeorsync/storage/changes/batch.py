@@ -154,7 +154,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
                 return Done(path)
             if has_visible_entries(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
-        _refuse_unseen(batch, visible, base, path)
+        _reject_stale_base(batch, visible, base, path)
         version = delete_one(draft, path, base)
         if version is None:
             left = draft.live(path)
@@ -250,7 +250,7 @@ def _put(
     if batch.rejects_conflicts and (
         is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None
     ):
-        _refuse_unseen(batch, visible, base, path)
+        _reject_stale_base(batch, visible, base, path)
     conditions = Conditions(base=base, force_new_version=is_again)
     if isinstance(state, FileState):
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
@@ -262,7 +262,7 @@ def _put(
 # Versions that a base does not cover
 
 
-def _refuse_unseen(
+def _reject_stale_base(
     batch: Batch, old: VisibleVersions | None, base: Vector | None, path: TreePath
 ) -> None:
     """If ``rejects_conflicts`` is set, reject a base that covers none of the visible versions."""
