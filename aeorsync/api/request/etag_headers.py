@@ -33,7 +33,7 @@ from aeorsync.core import etags
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
-from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, Tags
+from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, EntityTags
 from aeorsync.wire.dates import parse_date, print_date
 from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
@@ -112,7 +112,7 @@ def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions
     )
 
 
-def _read_etag_list(node: Node, path: TreePath, field: bytes | None) -> Tags:
+def _read_etag_list(node: Node, path: TreePath, field: bytes | None) -> EntityTags:
     if field is None:
         return None
     listed = parse_etags(field.decode("latin-1"))

@@ -16,15 +16,15 @@ from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.commit.draft import Draft
 
-Tags: TypeAlias = tuple[Vector | None, ...] | Literal["*"] | None
+EntityTags: TypeAlias = tuple[Vector | None, ...] | Literal["*"] | None
 """ETags of an If-Match or If-None-Match header, as contexts; None in the tuple matches nothing."""
 
 
 class Conditions(msgspec.Struct, frozen=True, gc=False):
     """The conditions of a client, and the versions it has seen."""
 
-    if_match: Tags = None  # 412 unless the current entry matches ("*": any entry)
-    if_none_match: Tags = None  # 412 if the current entry matches ("*": any entry)
+    if_match: EntityTags = None  # 412 unless the current entry matches ("*": any entry)
+    if_none_match: EntityTags = None  # 412 if the current entry matches ("*": any entry)
     # The versions that the client had seen, or None for all current versions. An unseen version
     # remains as a conflict.
     base: Vector | None = None
@@ -114,5 +114,5 @@ def edited_content_hash(entry: Entry | None, base: Vector | None) -> bytes:
     return b"" if any(version.content.hash == known for version in unseen) else known
 
 
-def _is_among(current: Vector | None, tags: Tags) -> bool:
+def _is_among(current: Vector | None, tags: EntityTags) -> bool:
     return current is not None and (tags == "*" or (tags is not None and current in tags))
