@@ -28,7 +28,7 @@ from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
-from aeorsync.storage.changes.conditions import NO_CONDITIONS, check
+from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.snapshots import restore
@@ -125,7 +125,7 @@ def precondition_check(call: Call) -> Callable[[Draft], object]:
     conditions = etag_headers.write_conditions(call.node, path, headers)
     if conditions == NO_CONDITIONS:
         return lambda _: None
-    return lambda draft: check(draft, path, conditions)
+    return lambda draft: check_preconditions(draft, path, conditions)
 
 
 async def restore_past_version(

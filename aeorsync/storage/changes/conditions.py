@@ -37,7 +37,7 @@ class Conditions(msgspec.Struct, frozen=True, gc=False):
 NO_CONDITIONS = Conditions()
 
 
-def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
+def check_preconditions(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
     """Check the preconditions, and return the entry at a path.
 
     Raises `PreconditionError` if a precondition fails. The root cannot be changed.

@@ -31,7 +31,7 @@ from aeorsync.storage.changes import identity
 from aeorsync.storage.changes.conditions import (
     NO_CONDITIONS,
     Conditions,
-    check,
+    check_preconditions,
     edited_content_hash,
     edited_version,
     find_matching_version,
@@ -114,7 +114,7 @@ def put_file(
     key = to_key(path)
     if key and conditions.if_match is None and draft.is_free(key):
         return create_file(draft, key, file, conditions.base, has_folder=has_folder)
-    entry = check(draft, path, conditions)
+    entry = check_preconditions(draft, path, conditions)
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
@@ -160,7 +160,7 @@ def put_link(
     draft: Draft, path: TreePath, link: LinkState, conditions: Conditions = NO_CONDITIONS
 ) -> Version:
     """Create or replace a symlink; if it already has this state, change nothing."""
-    entry = check(draft, path, conditions)
+    entry = check_preconditions(draft, path, conditions)
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
@@ -235,7 +235,7 @@ def delete(
     deleted unconditionally. If the path is both a file and a folder, the file is deleted, unless
     ``means_folder`` is set.
     """
-    check(draft, path, conditions)
+    check_preconditions(draft, path, conditions)
     visible = draft.live(path)
     if is_leaf(visible) and means_folder and has_visible_entries(draft, path, access):
         visible = None
@@ -296,7 +296,7 @@ def move_entries(
 ) -> tuple[Kind, list[Move]]:
     """Like `rename`, but also return each entry that was moved."""
     _check_source_and_destination(path, to, "moved", replaces=replaces)
-    check(draft, path, conditions)
+    check_preconditions(draft, path, conditions)
     visible = draft.live(path)
     inside = permitted_paths(draft.inside(path), access, Op.UPDATE)
     if visible is None and not inside:
