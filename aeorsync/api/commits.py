@@ -61,7 +61,15 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import origins
-from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, error_path
+from aeorsync.storage.changes.batch import (
+    Batch,
+    DeleteChange,
+    Done,
+    FolderChange,
+    Outcome,
+    PutChange,
+    error_path,
+)
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft

@@ -326,7 +326,9 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
         target = msgspec.UNSET if move is None else move.target
         return _RowItem(row.seq, DELETED, EventEntry(path, _kind_name(row.was), moved_to=target))
     entry = view.entry(row.key)
-    visible = None if entry is None else repository.apply_conflict_policy(path, visible_versions(entry))
+    visible = (
+        None if entry is None else repository.apply_conflict_policy(path, visible_versions(entry))
+    )
     if visible is None or not visible.is_live:
         return None  # deleted since; a later row produces that event
     winner = visible.winner

@@ -53,8 +53,8 @@ from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     JOINED,
-    bind_key,
     approve_key,
+    bind_key,
     fingerprint,
     former_cluster_names,
     has_run,

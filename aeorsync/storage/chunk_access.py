@@ -145,10 +145,16 @@ class ReadableChunks:
             self._index_entries(database, ((key, data) for key, data in datas if data is not None))
         database.execute("COMMIT")
 
-    def _index_entries(self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
+    def _index_entries(
+        self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]
+    ) -> None:
         database.executemany(
             "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
-            ((name, hash(key)) for key, data in items for name in self._visible_chunk_ids(key, data)),
+            (
+                (name, hash(key))
+                for key, data in items
+                for name in self._visible_chunk_ids(key, data)
+            ),
         )
 
     def _visible_chunk_ids(self, key: bytes, data: bytes) -> Iterator[bytes]:

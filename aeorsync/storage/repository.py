@@ -233,16 +233,24 @@ class Repository(PlainRepository):
         """
         return self._writer.submit(lambda draft: self._merge_entries(draft, items, via))
 
-    def _merge_entries(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> MergeCounts:
+    def _merge_entries(
+        self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int
+    ) -> MergeCounts:
         # Merge discarded versions first, or this node would write its own tombstones for them.
         ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
-        visible_by_key = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
+        visible_by_key = [
+            (key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))
+        ]
         conflicts = sum(
-            1 for key, visible in visible_by_key if visible.losers and self.apply_conflict_policy(from_key(key), visible).losers
+            1
+            for key, visible in visible_by_key
+            if visible.losers and self.apply_conflict_policy(from_key(key), visible).losers
         )
         files = sum(
-            1 for key, visible in visible_by_key if visible.winner.kind == Kind.FILE and not is_system_key(key)
+            1
+            for key, visible in visible_by_key
+            if visible.winner.kind == Kind.FILE and not is_system_key(key)
         )
         return MergeCounts(len(changed), conflicts, files)
 

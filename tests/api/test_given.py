@@ -139,7 +139,9 @@ def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser)
         ]
     # This includes the chunk lists of files and all keys, users and members.
     wanted = {
-        name for one in (large, *contents_of(system)) for name in file_chunk_ids(call.repository, one)
+        name
+        for one in (large, *contents_of(system))
+        for name in file_chunk_ids(call.repository, one)
     }
     assert Asker(call, EDGE).chunks(*wanted) == wanted
 

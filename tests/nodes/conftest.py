@@ -108,7 +108,11 @@ def peer_token(node: NodeProcess, user: UUID = ROOT) -> str:
     """Return a token of the kind that the nodes of this cluster use to call each other."""
     now = int(time.time())
     return mint(
-        DataFolder(node.data).read_signing_key(), user, issued=now, expires=now + 60, scope=SYNC_SCOPE
+        DataFolder(node.data).read_signing_key(),
+        user,
+        issued=now,
+        expires=now + 60,
+        scope=SYNC_SCOPE,
     )
 
 

@@ -9,7 +9,13 @@ from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage import chunk_access
 from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, TimestampedIdSet, ReadableChunks, UploadedChunks
+from aeorsync.storage.chunk_access import (
+    DAY_MS,
+    UPLOADED,
+    ReadableChunks,
+    TimestampedIdSet,
+    UploadedChunks,
+)
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts

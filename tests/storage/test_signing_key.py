@@ -10,12 +10,12 @@ from aeorsync.errors import StartupError
 from aeorsync.server.open_data import load_or_create_identity
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
-    bind_key,
     approve_key,
+    bind_key,
     former_cluster_names,
     has_run,
-    replace_key_on_leave,
     load_or_create_key,
+    replace_key_on_leave,
 )
 from tests.support.repositories import memory_repository, put
 

@@ -568,7 +568,8 @@ def _load_progress(context: AeordbContext) -> PullProgress:
     book, link, repository = context.book, context.link, context.repository
     progress = book.followed(link.id)
     if progress is not None and (
-        progress.node != context.node or not repository.has_issued_seq(progress.epoch, progress.seq)
+        progress.node != context.node
+        or not repository.has_issued_seq(progress.epoch, progress.seq)
     ):
         # The peer has a different database, or this node was restored from an older copy and lacks
         # changes that it had pulled.

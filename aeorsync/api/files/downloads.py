@@ -417,7 +417,11 @@ def _file_response(
 
 
 def _entry_headers(node: Node, found: ResolvedEntry, version: Version) -> RawHeaders:
-    visible = None if found.visible is None else node.repository.apply_conflict_policy(found.path, found.visible)
+    visible = (
+        None
+        if found.visible is None
+        else node.repository.apply_conflict_policy(found.path, found.visible)
+    )
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),

@@ -389,7 +389,9 @@ def upload_response(
         hash=identity_of(path, version),
         content_hash=version.content.hash.hex(),
         etag=tag,
-        conflict=bool(call.node.repository.apply_conflict_policy(path, visible_versions(entry)).losers),
+        conflict=bool(
+            call.node.repository.apply_conflict_policy(path, visible_versions(entry)).losers
+        ),
         kept=list(kept) or UNSET,
     )
     return json_response(metadata, status, {"ETag": tag})

@@ -205,7 +205,9 @@ def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         timestamp=step.when,
         change_type=step.change,
         entry_type=version.kind,
-        conflict=bool(node.repository.apply_conflict_policy(path, visible_versions(step.entry)).losers),
+        conflict=bool(
+            node.repository.apply_conflict_policy(path, visible_versions(step.entry)).losers
+        ),
         size=version.content.size if is_file else UNSET,
         content_hash=version.content.hash.hex() if is_file else UNSET,
         content_type=version.media_type if is_file else UNSET,

@@ -70,7 +70,11 @@ class ChunkAccess:
         """Return the given chunks that a caller may commit: readable, or uploaded by it."""
         found = await self.filter_readable(access, ids)
         rest = [name for name in ids if name not in found]
-        return found | await bridge.run(self._uploaded.filter_uploaded, owner, rest) if rest else found
+        return (
+            found | await bridge.run(self._uploaded.filter_uploaded, owner, rest)
+            if rest
+            else found
+        )
 
     async def record_uploads(
         self, owner: bytes, access: Access, ids: Collection[bytes]

@@ -135,7 +135,11 @@ def _open_embedded_store(folder: DataFolder) -> EmbeddedStore:
 def _signing_key(folder: DataFolder, file: Path, source: Movable) -> SigningKey:
     """Return the key of a node, which is in its identity file if it has one already."""
     identity = read_identity(file)
-    key = folder.read_signing_key() if identity is None else SigningKey.from_text(identity.signing_key)
+    key = (
+        folder.read_signing_key()
+        if identity is None
+        else SigningKey.from_text(identity.signing_key)
+    )
     _check_key(source, key, folder.path / "signing.key" if identity is None else file)
     return key
 

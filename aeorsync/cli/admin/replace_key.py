@@ -27,8 +27,8 @@ from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
-    bind_key,
     approve_key,
+    bind_key,
     is_accepted_key,
     is_last_key,
     prevent_rejoin,

@@ -133,7 +133,9 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     if url.startswith("https:"):
         # The last certificate in the file is that of the authority, which made the others.
         found = re.findall(
-            r"-+BEGIN CERT.*?END CERT\w+-+\n?", folder.certificate_path.read_text("ascii"), re.DOTALL
+            r"-+BEGIN CERT.*?END CERT\w+-+\n?",
+            folder.certificate_path.read_text("ascii"),
+            re.DOTALL,
         )
         authority = profiles.store_ca_certificate(fingerprint(found[-1]), found[-1])
     try:

@@ -236,7 +236,12 @@ def _find_matching_versions(
 
 
 def _put(
-    draft: Draft, batch: Batch, change: PutChange, *, is_again: bool = False, has_folder: bool = False
+    draft: Draft,
+    batch: Batch,
+    change: PutChange,
+    *,
+    is_again: bool = False,
+    has_folder: bool = False,
 ) -> Done:
     path, state = change.path, change.state
     require_put(draft, path, batch.access)

@@ -50,9 +50,9 @@ def check_preconditions(draft: Draft, path: TreePath, conditions: Conditions) ->
         return entry
     live = entry if draft.live(path) is not None else None
     current = None if live is None else live.context
-    if conditions.if_match is not None and not _is_among(current, conditions.if_match):
+    if conditions.if_match is not None and not _matches_etags(current, conditions.if_match):
         raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
-    if conditions.if_none_match is not None and _is_among(current, conditions.if_none_match):
+    if conditions.if_none_match is not None and _matches_etags(current, conditions.if_none_match):
         raise PreconditionError(f"{path} exists and matches If-None-Match; nothing was changed")
     if since is not None and live is not None and (live.changed is None or live.changed > since):
         raise PreconditionError(
@@ -114,5 +114,5 @@ def edited_content_hash(entry: Entry | None, base: Vector | None) -> bytes:
     return b"" if any(version.content.hash == known for version in unseen) else known
 
 
-def _is_among(current: Vector | None, tags: EntityTags) -> bool:
+def _matches_etags(current: Vector | None, tags: EntityTags) -> bool:
     return current is not None and (tags == "*" or (tags is not None and current in tags))

@@ -11,7 +11,15 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, FolderChange, Outcome, PutChange, apply_batch
+from aeorsync.storage.changes.batch import (
+    Batch,
+    DeleteChange,
+    Done,
+    FolderChange,
+    Outcome,
+    PutChange,
+    apply_batch,
+)
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -19,7 +27,9 @@ from tests.storage.shortcuts import conflict, sides, text, texts, winner
 from tests.support.repositories import do, entry_at, exchange, files, get, put, put_many
 
 
-def stated(node: Repository, path: str, data: bytes, base: Vector | None = None, **state) -> PutChange:
+def stated(
+    node: Repository, path: str, data: bytes, base: Vector | None = None, **state
+) -> PutChange:
     return PutChange(path, FileState(node.store_bytes(data), "text/plain", **state), base)
 
 
@@ -30,8 +40,15 @@ def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
 def commit(
     node: Repository, *changes: object, refuses: bool = False, knows: bool = False
 ) -> Outcome:
-    kinds = [[one for one in changes if isinstance(one, kind)] for kind in (DeleteChange, FolderChange, PutChange)]
-    return do(node, apply_batch, Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None))
+    kinds = [
+        [one for one in changes if isinstance(one, kind)]
+        for kind in (DeleteChange, FolderChange, PutChange)
+    ]
+    return do(
+        node,
+        apply_batch,
+        Batch(EVERYTHING, *kinds, refuses, node.known_versions() if knows else None),
+    )
 
 
 def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False) -> Done:
@@ -227,7 +244,9 @@ def test_committed_version_is_replaced_only_by_a_writer_that_saw_it(
             # For equal contents, the author does not matter.
             base, data = knows.get((who, path), ()), f"{who} {draw.randrange(3)}".encode()
             changes.append(
-                draw.choice([DeleteChange(path, base), stated(node, path, data, base, mtime=number)])
+                draw.choice(
+                    [DeleteChange(path, base), stated(node, path, data, base, mtime=number)]
+                )
             )
         outcome, head = commit(node, *changes), node.head
         again = commit(node, *changes)

@@ -20,7 +20,11 @@ from tests.support.repositories import do, exchange, get, memory_repository, pul
 
 def delete(node: Repository, version: Version, who: int = 0) -> Done:
     batch = Batch(EVERYTHING, deletes=[DeleteChange("/f", version.context)])
-    return node.commit(lambda draft: apply_batch(draft, batch), Intent(author=who)).result(30).deletes[0]
+    return (
+        node.commit(lambda draft: apply_batch(draft, batch), Intent(author=who))
+        .result(30)
+        .deletes[0]
+    )
 
 
 @pytest.fixture

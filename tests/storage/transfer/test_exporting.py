@@ -288,7 +288,9 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
 
     def borrow(names: Collection[bytes]) -> None:
         first, *rest = other.stored_chunks([*names])
-        node.chunk_source.borrow([first if asked else StoredChunk(first.id, 0, 5, b"wrong"), *rest])
+        node.chunk_source.borrow(
+            [first if asked else StoredChunk(first.id, 0, 5, b"wrong"), *rest]
+        )
         asked.append(names)
 
     (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))

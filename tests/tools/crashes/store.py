@@ -19,7 +19,13 @@ from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Dot, Vector, decode_entry
 from aeorsync.storage.changes import operations, resolve
-from aeorsync.storage.changes.batch import Batch, DeleteChange, FolderChange, PutChange, apply_batch
+from aeorsync.storage.changes.batch import (
+    Batch,
+    DeleteChange,
+    FolderChange,
+    PutChange,
+    apply_batch,
+)
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DataFolder
@@ -218,10 +224,14 @@ def _files(store: Store) -> None:
 
     def bundle(repository: Repository) -> None:
         puts = [
-            PutChange(parse(f"/b/{n}"), FileState(repository.store_bytes(noise(900, n)), "text/plain"))
+            PutChange(
+                parse(f"/b/{n}"), FileState(repository.store_bytes(noise(900, n)), "text/plain")
+            )
             for n in range(12)
         ]
-        wanted = Batch(EVERYTHING, [DeleteChange(parse("/d0/f"))], [FolderChange(parse("/empty"))], puts)
+        wanted = Batch(
+            EVERYTHING, [DeleteChange(parse("/d0/f"))], [FolderChange(parse("/empty"))], puts
+        )
         repository.commit(lambda draft: apply_batch(draft, wanted)).result(30)
 
     for number in range(3):
