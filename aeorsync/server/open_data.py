@@ -48,7 +48,7 @@ from aeorsync.storage.data_folder import (
     read_identity,
     write_identity,
 )
-from aeorsync.storage.identities import new_node_id
+from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (

@@ -25,7 +25,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk.durable import sync_folder, sync_handle, write_once
 from aeorsync.runtime.disk.rename import rename_new
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.database import REMEDY
 from aeorsync.storage.store.embedded import EmbeddedStore

@@ -13,7 +13,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Writer
 from aeorsync.storage.content.borrowed import BorrowedChunks, ContentPlacement
 from aeorsync.storage.content.files import FileReader, Upload
-from aeorsync.storage.identities import database_id
+from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.store.base import Change, Head, Store
 from aeorsync.storage.store.movable import refuse_moved
 from aeorsync.storage.tree.views import NodeCache, View

@@ -22,8 +22,8 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH

@@ -13,7 +13,7 @@ from aeorsync.core.tree.merkle import edit
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.identities import first_head, new_incarnation
+from aeorsync.storage.random_ids import first_head, new_incarnation
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore

@@ -21,7 +21,7 @@ from aeorsync.search.finder import Finder, FoundIn, SearchCursor, SearchFields, 
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.benchmarks.measuring import Figures, NodeProcess, WrongError, process_seconds, scaled

@@ -21,7 +21,7 @@ from aeorsync.core.paths import parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack

@@ -16,7 +16,7 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.benchmarks.history import Past, path_of

@@ -15,7 +15,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.errors import BadRequestError, CorruptError
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore

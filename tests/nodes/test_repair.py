@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.views import NodeCache

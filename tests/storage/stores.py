@@ -9,7 +9,7 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.store import packs
 from aeorsync.storage.store.base import Change, Commit, Head, Store, StoredChunk
 

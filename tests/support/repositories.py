@@ -13,7 +13,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.snapshots.snapshots import Snapshot

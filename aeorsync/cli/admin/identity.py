@@ -178,7 +178,7 @@ def leave(
         make_standalone,
     )
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
+    from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
 
     folder = DataFolder(data)
     folder.check_initialized()
@@ -230,7 +230,7 @@ def emergency_reset(
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
     from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
+    from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
     from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
 
     folder = DataFolder(data)

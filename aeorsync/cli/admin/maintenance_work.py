@@ -26,10 +26,10 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import printable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.maintenance.collector import CollectionResult, Collector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
 from aeorsync.storage.maintenance.verify import verify as verify_store
+from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export as export_tree
 from aeorsync.storage.transfer.importing import import_archive

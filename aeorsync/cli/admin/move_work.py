@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
-from aeorsync.storage.identities import first_head, new_node_id
+from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore

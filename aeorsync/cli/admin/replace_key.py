@@ -23,7 +23,7 @@ from aeorsync.storage.data_folder import (
     read_identity,
     replace_identity,
 )
-from aeorsync.storage.identities import new_node_id
+from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (

@@ -50,7 +50,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.identities import new_node_id
+from aeorsync.storage.random_ids import new_node_id
 from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 

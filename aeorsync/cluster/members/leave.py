@@ -20,7 +20,7 @@ from aeorsync.core.policies import has_writer, to_glob
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.identities import new_node_id
+from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.members import JOINING, REMOVED, Members
 from aeorsync.storage.records.placement import EVERYWHERE
 from aeorsync.storage.repository import Repository

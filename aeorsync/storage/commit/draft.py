@@ -30,7 +30,7 @@ from aeorsync.core.versions import (
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.commit.given_up import Tombstone, tombstones_of
 from aeorsync.storage.commit.path_state import State, kind_of, live_versions, state_of
-from aeorsync.storage.identities import new_incarnation
+from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
 

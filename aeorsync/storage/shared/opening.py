@@ -16,7 +16,7 @@ from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.data_folder import CONFIG, DATA_LOCKED, DATA_UNUSABLE
-from aeorsync.storage.identities import first_head, is_store_used, new_node_id
+from aeorsync.storage.random_ids import first_head, is_store_used, new_node_id
 from aeorsync.storage.shared.bucket import SILENCE_S, is_local
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError

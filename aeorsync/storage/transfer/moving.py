@@ -22,7 +22,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.storage.identities import is_store_used
+from aeorsync.storage.random_ids import is_store_used
 from aeorsync.storage.store.base import BEFORE_ALL, MISSING, UNREAD
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (

@@ -15,9 +15,9 @@ from obstore.store import MemoryStore as Bucket
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.maintenance.released import ReleasedFiles
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.placement import Share
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore

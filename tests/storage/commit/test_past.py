@@ -18,9 +18,9 @@ from aeorsync.storage.commit.past import (
     past_versions,
     replaced_version_key,
 )
-from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.policies import POLICIES
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.sync import pack

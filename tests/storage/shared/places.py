@@ -7,7 +7,7 @@ import psycopg
 from obstore.store import MemoryStore as Bucket
 
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk

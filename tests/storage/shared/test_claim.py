@@ -13,8 +13,8 @@ from obstore.store import MemoryStore as Bucket
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
-from aeorsync.storage.identities import database_id
 from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.shared import claim, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.claim import DatabaseLocation

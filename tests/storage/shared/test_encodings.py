@@ -10,7 +10,7 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import LOST

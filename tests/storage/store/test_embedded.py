@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.store import embedded, packs
 from aeorsync.storage.store.base import LOST, TOUCH_MS, StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore

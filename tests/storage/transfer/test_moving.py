@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots

@@ -37,7 +37,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.remote.connection import Connection
 from aeorsync.storage.changes import operations
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from tests.api.conftest import running
 from tests.support.clock import FakeClock

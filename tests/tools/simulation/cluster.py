@@ -22,7 +22,7 @@ from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Dot, Entry, Version, covers, decode_entry
 from aeorsync.remote.peer import ChunkReceiver, DiffPage, PeerClient
 from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.identities import first_head
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key

@@ -12,8 +12,8 @@ from aeorsync.core.tree.nodes import EMPTY, Reader
 from aeorsync.core.versions import Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import former_names
-from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit, Head
