@@ -44,7 +44,7 @@ class BriefHello(msgspec.Struct, frozen=True):
 
 
 class Same(msgspec.Struct, frozen=True):
-    """Nothing changed since the cursor; the root and the knowledge are those that came with it."""
+    """A response that nothing changed. The root and knowledge vector of the cursor still apply."""
 
     node_id: int  # the responding node
     database: int  # id of its database
@@ -59,15 +59,15 @@ class Mark(NamedTuple):
 
 
 def mark(root_hash: str, knowledge: Vector) -> Mark:
-    """Return the mark of a node with this root and knowledge."""
+    """Return the digest of a node with this root and knowledge vector."""
     text = blake3(root_hash.encode() + _encode(knowledge)).hexdigest(length=_MARK_SIZE)
     return Mark(root_hash, text)
 
 
 def diff_query(same: Mark | None, along: bytes | None) -> str:
-    """Return the query of a request for changes, its question mark included.
+    """Return the query string of a diff request, including its question mark.
 
-    ``same`` came with the cursor; ``along`` is the root of the asking node's live tree.
+    ``same`` came with the cursor. ``along`` is the root of the requesting node's live tree.
     """
     parameters = [] if same is None else [f"same={same.text}"]
     if along is not None:

@@ -33,20 +33,20 @@ class Encoding(Enum):
 
 
 def accept(encoding: Encoding) -> str:
-    """Return the ``Accept-Encoding`` that asks for an encoding."""
+    """Return the ``Accept-Encoding`` value that requests an encoding."""
     return "identity" if encoding is Encoding.NONE else encoding.value
 
 
 def accepted(header: str | None) -> Encoding:
-    """Return the encoding that an ``Accept-Encoding`` allows: the first row that fits."""
-    names = _names("*" if header is None else header)  # an empty one refuses all encodings
+    """Return the first encoding in the module's table that an ``Accept-Encoding`` allows."""
+    names = _names("*" if header is None else header)  # an empty header refuses all encodings
     if names & {"zstd", "*"}:
         return Encoding.ZSTD
     return Encoding.GZIP if "gzip" in names else Encoding.NONE
 
 
 def takes_gzip(header: str) -> bool:
-    """Whether an ``Accept-Encoding`` names gzip."""
+    """Return whether an ``Accept-Encoding`` header lists gzip."""
     return "gzip" in _names(header)
 
 
@@ -82,9 +82,10 @@ class Decompressor:
         self._stream = zlib.decompressobj(_GZIP_WINDOW)
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the plain bytes of ``data``; each piece is decompressed when it is asked for.
+        """Yield the decompressed bytes of ``data``, decompressing each piece on demand.
 
-        BadRequestError if the data is not gzip, or something follows its end.
+        Raises:
+            BadRequestError: The data is not gzip, or more bytes follow its end.
         """
         while data:
             if self._stream.eof:
@@ -98,7 +99,7 @@ class Decompressor:
                 yield piece
 
     def finish(self) -> None:
-        """Raise BadRequestError if the stream was cut off."""
+        """Raise `BadRequestError` if the stream is truncated."""
         if not self._stream.eof:
             raise BadRequestError("a compressed response was cut off")
 

@@ -1,7 +1,7 @@
 """The bodies of ``/sync/conflicts``, shared by both ends of a connection.
 
-They are AeorDB's, with fields of our own. Times are milliseconds since the Unix epoch unless said
-otherwise; hashes are hex. Fields that an older server does not send have defaults.
+They have AeorDB's fields and some extensions. Times are milliseconds since the Unix epoch unless
+stated otherwise. Hashes are hex. Fields that an older server does not send have defaults.
 """
 
 from typing import Literal

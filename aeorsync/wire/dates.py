@@ -1,4 +1,4 @@
-"""Prints and parses the dates in headers, as whole seconds since the Unix epoch."""
+"""Formats and parses the dates in HTTP headers, as whole seconds since the Unix epoch."""
 
 from datetime import UTC, datetime
 from email.utils import formatdate, parsedate_tz
@@ -14,7 +14,7 @@ def print_date(seconds: int) -> str:
 
 
 def parse_date(text: str) -> int | None:
-    """Return the time of a date in any of the three forms of RFC 9110; None for other texts."""
+    """Return the time of a date in one of the three forms of RFC 9110, or else None."""
     if len(text) > MAX_DATE:
         return None
     try:

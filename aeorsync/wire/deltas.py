@@ -1,23 +1,24 @@
-"""Encodes and decodes deltas, which make a new chunk from old ones. Sans-I/O.
+"""Encodes and decodes deltas, which build a new chunk from old chunks. Sans-I/O.
 
-*Downloads.* The receiver has the old chunks. It asks for a chunk and names its delta bases: chunks
-that it has and that are probably similar. The sender sends the whole chunk or a delta, whichever
-is shorter. A delta applies to the joined bases that its frame lists, in this order.
+*Downloads.* The receiver has the old chunks. It requests a chunk and lists its delta bases, which
+are probably similar chunks that it has. The sender sends the whole chunk or a delta, whichever is
+shorter. A delta applies to the concatenation of the bases, in the order of its frame.
 
     wants     (bases u8 ‖ id 32 ‖ base id 32 ...)...        body of ``POST /sync/chunks``
     DELTA     id 32 ‖ size u32 ‖ bases u8 ‖ base id 32 ... ‖ zstd frame
 
-*Uploads.* The client has overwritten the old chunks, but the server has them. The client asks for
+*Uploads.* The client has overwritten the old chunks, but the server has them. The client requests
 their parts (`core.chunks.signature`), and sends recipes for the new chunks.
 
-    POST /blobs/parts      joined ids                       answer: HEADER {}, PARTS..., END {}
-    POST /blobs/recipes    HEADER {}, RECIPE..., END {}     answer: the ids that were refused
+    POST /blobs/parts      concatenated ids                 response: HEADER {}, PARTS..., END {}
+    POST /blobs/recipes    HEADER {}, RECIPE..., END {}     response: the ids that were refused
 
     PARTS     id 32 ‖ (size u16 ‖ mark 8)...
     RECIPE    id 32 ‖ size u32 ‖ bases u8 ‖ base id 32 ... ‖ steps
 
-In both cases the result is checked by its id like any chunk, so a bad delta costs time but never
-makes a wrong chunk. Parsers raise BadRequestError for what is cut off, or beyond a limit.
+In both cases the result is verified against its id like any chunk, so a bad delta costs time but
+never produces a wrong chunk. Parsers raise BadRequestError for input that is truncated or exceeds
+a limit.
 """
 
 import struct
@@ -37,7 +38,7 @@ WANTS_TYPE: Final = "application/vnd.aeorsync.wants"
 _HEAD: Final = struct.Struct(">32sIB")
 
 Bases = Mapping[bytes, Sequence[bytes]]
-"""Delta bases that the receiver has, by the id of the chunk that it asks for."""
+"""The delta bases that the receiver has, by the id of the requested chunk."""
 
 
 class Delta(NamedTuple):
@@ -50,7 +51,7 @@ class Delta(NamedTuple):
 
 
 def encode_wants(ids: Sequence[bytes], bases: Bases) -> bytes:
-    """Return the body that asks for chunks, with delta bases for some of them."""
+    """Return the body that requests chunks, with delta bases for some of them."""
     parts: list[bytes] = []
     for name in ids:
         known = tuple(bases.get(name, ()))[:MAX_BASES]
@@ -59,7 +60,7 @@ def encode_wants(ids: Sequence[bytes], bases: Bases) -> bytes:
 
 
 def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
-    """Return the chunks that a body asks for, each with its delta bases."""
+    """Return the chunks that a body requests, each with its delta bases."""
     wants: dict[bytes, tuple[bytes, ...]] = {}
     at = 0
     while at < len(body):
@@ -98,7 +99,7 @@ def parse_delta(payload: bytes) -> Delta:
 
 
 MAX_DESCRIBED = 1_000
-"""Maximum number of chunks whose parts one request may ask for."""
+"""Maximum number of chunks whose parts can be requested at once."""
 
 
 class RecipesReply(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The types of events that a node streams to clients, and how long their lines may be."""
+"""The event types that a node streams to clients, and the maximum size of their lines."""
 
 from typing import Final
 
@@ -32,7 +32,7 @@ KINDS: Final = (
 )
 """All types of events that a node sends."""
 OF_AEORDB: Final = ("entries_updated", "indexes_changed", "files_shared", "permissions_changed")
-"""Types that clients of AeorDB may ask for, and that no node ever sends."""
+"""Event types that AeorDB clients may subscribe to, but that nodes never send."""
 OF_AEORDB_BEGIN: Final = ("users_", "tokens_", "api_keys_")
 """The prefixes of further such types."""
 MAX_LISTED: Final = 60 * KIB

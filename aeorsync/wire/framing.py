@@ -15,8 +15,8 @@
     9     RECIPE   see `wire.deltas`; only in ``/blobs``
 
 Only END shows that a stream is complete. A connection that breaks between two frames looks like a
-short answer, and a short list of entries must never be taken for the whole. Whatever breaks these
-rules, or a limit, raises BadRequestError.
+short response, and a partial list of entries must never be mistaken for the complete list. Input
+that violates these rules or a limit raises BadRequestError.
 """
 
 import struct
@@ -58,11 +58,10 @@ class Codec(IntEnum):
 
 
 class Frame(NamedTuple):
-    """One frame as it arrived."""
+    """One received frame."""
 
     kind: Kind
-    # Its bytes. That of a CHUNK is really a view of the received data; pass it only to
-    # `parse_chunk`.
+    # The payload of a CHUNK is really a view of the received data. Pass it only to `parse_chunk`.
     payload: bytes
 
 
@@ -79,7 +78,7 @@ _KINDS = {kind.value: kind for kind in Kind}
 _CODECS = {codec.value: codec for codec in Codec}
 _LAST = {Kind.END, Kind.ERROR}
 _PARTS = 32
-"""Parts of an unfinished frame that are kept before they are joined."""
+"""The number of buffers of an incomplete frame at which they are joined."""
 
 
 def encode(kind: Kind, payload: bytes) -> bytes:
@@ -119,10 +118,10 @@ def parse_missing(payload: bytes) -> list[bytes]:
 
 
 class Decoder:
-    """Turns received bytes into frames; keeps at most one unfinished frame.
+    """Splits received bytes into frames, buffering at most one incomplete frame.
 
     The payloads of chunks are views of the received data, so their bytes are not copied if a whole
-    frame arrives at once. Other payloads are bytes. ``max_frame`` is the longest payload.
+    frame arrives at once. Other payloads are bytes. ``max_frame`` is the maximum payload size.
     """
 
     def __init__(self, max_frame: int = MAX_FRAME) -> None:
@@ -164,7 +163,7 @@ class Decoder:
             raise BadRequestError("The stream of frames ends before its END.")
 
     def _keep(self, part: memoryview) -> None:
-        """Keep a part of an unfinished frame."""
+        """Buffer a part of an incomplete frame."""
         self._begun.append(part)
         self._size += len(part)
         if len(self._begun) >= _PARTS:
@@ -176,9 +175,9 @@ class Decoder:
             self._begun = [whole]
 
     def _take(self, view: memoryview, frames: list[Frame], at: int = 0) -> int:
-        """Add the frame that begins at ``at``, and return its length; 0 if it is not whole.
+        """Append the frame that starts at ``at`` and return its length, or 0 if it is incomplete.
 
-        ``_needed`` then has the length that the frame needs, as far as it is known.
+        Afterward, ``_needed`` holds the length of that frame, as far as it is known.
         """
         left = len(view) - at
         self._needed = HEAD_SIZE

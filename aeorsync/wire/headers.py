@@ -1,4 +1,4 @@
-"""Names of headers, and functions that print and parse their values.
+"""Header names, and functions that format and parse their values.
 
     Range                one of ``bytes=a-b``, ``bytes=a-``, ``bytes=-n``
     ETag                 ``"opaque"`` or ``W/"opaque"``
@@ -9,7 +9,7 @@
     X-AeorSync-From      node id of the calling node
     paths in headers     percent-encoded, because a header carries ASCII only
 
-Every parser here is bounded and raises nothing but BadRequestError.
+Every parser in this module is bounded and raises only BadRequestError.
 """
 
 import re
@@ -32,7 +32,7 @@ CONFIRMED = "X-AeorSync-Confirmed"
 FROM_HEADER = "X-AeorSync-From"
 """Node id of the calling node, decimal; on every call of an aeorsync node."""
 RUN_HEADER = "X-AeorSync-Run"
-"""Id of the calling node's run, hex: a new one after each start. On every call of a node."""
+"""Hex id of the calling node's process, which changes at each start. Sent with every request."""
 CERTIFICATE_HEADER = "X-AeorSync-Certificate"
 """Serial of the calling node's certificate, hex; not sent by a node that has none of its own."""
 LOOK_HEADER = "X-AeorSync-Look"
@@ -42,7 +42,7 @@ AT_HEADER = "X-AeorSync-At"
 ID_HEADER = "Idempotency-Key"
 """Id of a write: a client that retries with the same id gets the original response."""
 REPEAT_HEADER = "X-AeorSync-Repeat"
-"""Sent with a write that may have been carried out before, perhaps by another node."""
+"""Marks a retried write that may already have been applied, perhaps by another node."""
 SAID_HEADER = "X-AeorSync-Said"
 """Hex digest of the request that a stored response belongs to; sent between nodes."""
 CONSISTENCY = "X-Consistency"
@@ -78,7 +78,7 @@ _HEADER_SAFE = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}"
 
 
 def read_pulse(text: str) -> int:
-    """Return the seconds that a `PULSE` header states; 0 if it states none."""
+    """Return the seconds in a `PULSE` header, or 0 if its value is not a number."""
     return min(int(text), MAX_PULSE_S) if _SECONDS.match(text) else 0
 
 
@@ -86,7 +86,7 @@ class ETag(msgspec.Struct, frozen=True):
     """One entity tag."""
 
     opaque: str  # the text between the quotes
-    is_weak: bool = False  # whether it stands for the same meaning only, not for the same bytes
+    is_weak: bool = False  # whether it promises only equivalent content, not equal bytes
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -104,9 +104,9 @@ class ETags(msgspec.Struct, frozen=True):
     def names(self) -> list[str]:
         """Return the opaque tags that the client may mean.
 
-        Our ETags name versions, not bytes. A proxy that compresses answers makes them weak, or
-        appends the name of its coding, and does not undo that in requests. They still mean the
-        same version.
+        Our ETags identify versions, not bytes. A proxy that compresses responses makes them weak
+        or appends the name of its coding, and does not undo that in requests. Such tags still
+        identify the same version.
         """
         return [opaque for tag in self.tags for opaque in tag.names]
 
@@ -138,9 +138,12 @@ def print_etag(opaque: str) -> str:
 def parse_range(header: str, size: int) -> tuple[int, int] | None:
     """Return the range of bytes to serve, as start and stop (exclusive, at most ``size``).
 
-    None if the header has to be ignored: its unit is not bytes, it names several ranges, or it
-    asks for the first or last bytes of an empty file, which are all that it has. BadRangeError if
-    it is malformed, or outside the file.
+    Returns:
+        None if the header must be ignored: its unit is not bytes, it lists several ranges, or it
+            requests the first or last bytes of an empty file.
+
+    Raises:
+        BadRangeError: The range is malformed or lies outside the file.
     """
     if header[:6].lower() != "bytes=" or "," in header:
         return None
@@ -161,7 +164,7 @@ def parse_range(header: str, size: int) -> tuple[int, int] | None:
 
 
 def _position(digits: str) -> int:
-    """Return a number of any length, or one that is beyond every file."""
+    """Convert digits of any length to an offset, capped at a value beyond every file."""
     digits = digits.lstrip("0")
     return int(digits or "0") if len(digits) <= _MAX_DIGITS else 10**_MAX_DIGITS
 
@@ -172,7 +175,7 @@ def print_range(start: int, stop: int, size: int) -> str:
 
 
 def print_no_range(size: int) -> str:
-    """Return the value of Content-Range in the answer to a range that cannot be served."""
+    """Return the value of Content-Range for a range that cannot be satisfied."""
     return f"bytes */{size}"
 
 
@@ -229,7 +232,7 @@ def print_attachment(name: str) -> str:
 
 
 def parse_path(text: str) -> TreePath:
-    """Return the path that `print_path` printed; NotFoundError in the system namespace."""
+    """Decode a path from `print_path`. Raise NotFoundError for the system namespace."""
     try:
         return parse(decode(text.encode("ascii")))
     except UnicodeEncodeError as error:

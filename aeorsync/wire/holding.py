@@ -1,4 +1,4 @@
-"""The bodies of ``POST /sync/holding`` and ``/sync/fetch-past``: which files a node keeps."""
+"""The bodies of ``/sync/holding`` and ``/sync/fetch-past``, which confirm stored files."""
 
 import msgspec
 

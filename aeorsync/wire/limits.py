@@ -1,6 +1,6 @@
-"""The limits of sizes and counts that both ends of a connection enforce.
+"""The limits on sizes and counts that both ends of a connection enforce.
 
-Sizes are bytes unless said otherwise. A limit is the largest value allowed.
+Sizes are in bytes unless stated otherwise. A limit is the largest allowed value.
 """
 
 KIB = 1 << 10
@@ -14,7 +14,7 @@ MAX_FILE_CHUNKS = 1_000_000  # more than a file of MAX_FILE has at the smallest 
 
 # Bodies
 MAX_JSON = MIB  # unless the endpoint has a limit of its own
-MAX_CHUNKS_BODY = 80 * MIB  # POST /sync/chunks: every hash a node may ask for, and some more
+MAX_CHUNKS_BODY = 80 * MIB  # POST /sync/chunks: MAX_CHUNK_HASHES hashes, plus a margin
 MAX_BLOBS_JSON = 32 * MIB  # POST /blobs/check and /blobs/commit
 MAX_RECIPES = 16 * MIB  # POST /blobs/recipes
 MAX_RENAME_JSON = 64 * KIB
@@ -22,12 +22,12 @@ MAX_QUERY_JSON = 64 * KIB  # POST /query, whose streams hold it
 MAX_LOGIN_JSON = 4 * KIB  # POST /auth/token and /auth/refresh, which need no bearer
 MAX_PATCH = 10 * MIB  # a merge patch; the document before and after it
 MAX_BODY = 10 * GIB  # PUT /files
-MAX_FETCH_BODY = 16 * MIB  # POST /files/fetch: every path, and some more
+MAX_FETCH_BODY = 16 * MIB  # POST /files/fetch: all paths, plus a margin
 MAX_ERROR_BODY = 64 * KIB  # of a response that is read only for its error message
 
 # Lists in one request or response
 MAX_FILTERS = 100
-MAX_CHUNK_HASHES = 1_000_000  # AeorDB nodes ask for all of a file at once
+MAX_CHUNK_HASHES = 1_000_000  # AeorDB nodes request all chunks of a file at once
 MAX_COPIES = 1_000
 MAX_BATCH = 1_000  # changes of one POST /files/batch
 MAX_FETCH_ITEMS = 10_000
@@ -45,9 +45,9 @@ MAX_FRAME = 8 * MIB
 MAX_PAGE_BYTES = 2 * MAX_FRAME  # of the entries of one page
 FRAME_COST = 128  # bytes of memory that a frame takes besides its payload
 
-# Offers
-MAX_LACKING = 8_192  # chunks asked for at a time
-MAX_OFFERERS = 64  # nodes whose chunks are waited for at a time
+# Pushes
+MAX_LACKING = 8_192  # chunks requested at a time
+MAX_OFFERERS = 64  # nodes whose chunks are awaited at a time
 
 # Waiting for other nodes
 MAX_ACK_TIMEOUT_S = 600

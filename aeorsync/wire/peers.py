@@ -1,13 +1,13 @@
-"""The JSON bodies with which nodes manage their links.
+"""The JSON bodies with which nodes manage their peer connections.
 
 joining the cluster       `JoinRequest`, `JoinReply`
-being told to join one    `JoiningRequest`, `JoiningReply`
+asking a node to join     `JoiningRequest`, `JoiningReply`
 comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
-telling it of cycles      `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
+reporting sync cycles     `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
 ``GET /sync/events``      `Hello`, `RootMoved`, `Heartbeat`
-settings of a link        `PeerTerms`, `PeerRequest`, `PeerPatch`
-end of a link             `LeaveRequest`, `LeaveReply`
+connection settings       `PeerTerms`, `PeerRequest`, `PeerPatch`
+removing a connection     `LeaveRequest`, `LeaveReply`
 """
 
 from typing import Annotated, Literal

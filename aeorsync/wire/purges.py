@@ -1,4 +1,4 @@
-"""A text that nodes store about a purge, and that clients recognize."""
+"""A text that nodes store in purge records, and that clients compare verbatim."""
 
 from typing import Final
 

@@ -1,6 +1,6 @@
 """The bodies of ``/sync/offer*``, with which a node pushes to a peer that cannot reach it.
 
-Requests are in frames (`wire.framing`), answers in JSON.
+Requests are framed (`wire.framing`), and responses are JSON.
 
     /sync/offer         HEADER `OfferHeader`, ENTRIES list[`Item`]..., MISSING, END {}
     /sync/offer/chunks  HEADER `OfferHeader`, CHUNK..., END {}

@@ -1,12 +1,12 @@
 """The bodies of ``/sync/*``, shared by both ends of a connection.
 
-JSON bodies are those of AeorDB 0.9.5 with fields of our own, which AeorDB nodes do not send.
-aeorsync nodes ask for frames (`wire.framing`) with ``Accept: application/vnd.aeorsync.frames``.
+JSON bodies are those of AeorDB 0.9.5 with additional fields, which AeorDB nodes do not send.
+aeorsync nodes request frames (`wire.framing`) with ``Accept: application/vnd.aeorsync.frames``.
 
     /sync/diff      HEADER `DiffHeader`, ENTRIES list[`Item`]..., END `DiffEnd`
     /sync/chunks    HEADER {}, CHUNK..., MISSING, END {}
 
-Hashes and roots are hex in JSON and in maps, raw bytes elsewhere. Times are milliseconds since
+Hashes and roots are hex in JSON and in maps, and raw bytes elsewhere. Times are milliseconds since
 the Unix epoch. Every field has the same name in Python and on the wire.
 """
 
@@ -16,7 +16,7 @@ import msgspec
 
 FRAMES_TYPE = "application/vnd.aeorsync.frames"
 IDS_TYPE = "application/vnd.aeorsync.ids"
-"""A request body of chunk ids, 32 raw bytes each, joined."""
+"""The media type of a body of concatenated raw chunk ids, 32 bytes each."""
 NODE_HEADER = "X-AeorSync-Node"
 """Node id of the requesting node, decimal."""
 CHUNKS_HEADER = "X-AeorSync-Chunks"

@@ -1,6 +1,6 @@
 """The bodies of ``POST /sync/nodes`` and ``POST /sync/repair``.
 
-In frames an answer is
+A framed response is
 
     HEADER `NodesHeader`, ENTRIES list[bytes]..., MISSING, END `NodesEnd`
 
