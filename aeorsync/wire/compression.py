@@ -101,7 +101,7 @@ class Decompressor:
     def finish(self) -> None:
         """Raise `BadRequestError` if the stream is truncated."""
         if not self._stream.eof:
-            raise BadRequestError("a compressed response was cut off")
+            raise BadRequestError("a compressed response was truncated")
 
 
 add_released_names(__name__)

@@ -67,7 +67,7 @@ def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
         count = body[at]
         stop = at + 1 + HASH_SIZE * (1 + count)
         if count > MAX_BASES or stop > len(body):
-            raise BadRequestError("the body is no list of wanted chunks")
+            raise BadRequestError("the body is not a valid list of requested chunks")
         name, *bases = parse_ids(body[at + 1 : stop])
         wants[name] = tuple(bases)
         at = stop
@@ -92,9 +92,9 @@ def parse_delta(payload: bytes) -> Delta:
     name, size, count = _HEAD.unpack_from(payload)
     start = _HEAD.size + HASH_SIZE * count
     if not 1 <= count <= MAX_BASES or not start <= len(payload) <= start + MAX_CHUNK:
-        raise BadRequestError("A delta frame has an impossible length.")
+        raise BadRequestError("A delta frame has an invalid length.")
     if size > MAX_CHUNK:
-        raise BadRequestError("A delta frame has an impossible size.")
+        raise BadRequestError("A delta frame has an invalid size.")
     return Delta(name, size, tuple(parse_ids(payload[_HEAD.size : start])), payload[start:])
 
 
@@ -122,7 +122,7 @@ def encode_parts(name: bytes, described: bytes) -> bytes:
 def parse_parts(payload: bytes) -> tuple[bytes, bytes]:
     """Return the id and the parts in the payload of a PARTS frame."""
     if len(payload) < HASH_SIZE:
-        raise BadRequestError("A frame of parts is too short.")
+        raise BadRequestError("A parts frame is too short.")
     return payload[:HASH_SIZE], check_parts(payload[HASH_SIZE:])
 
 

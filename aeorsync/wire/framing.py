@@ -103,12 +103,12 @@ def encode_chunk_head(name: bytes, codec: Codec, size: int, stored: int) -> byte
 def parse_chunk(payload: bytes | memoryview) -> Chunk:
     """Return the chunk in the payload of a CHUNK frame."""
     if not CHUNK_HEAD_SIZE <= len(payload) <= CHUNK_HEAD_SIZE + MAX_CHUNK:
-        raise BadRequestError("A chunk frame has an impossible length.")
+        raise BadRequestError("A chunk frame has an invalid length.")
     name, number, size = _CHUNK_HEAD.unpack_from(payload)
     codec = _CODECS.get(number)
     stored = payload[CHUNK_HEAD_SIZE:]
     if codec is None or size > MAX_CHUNK or (codec is Codec.RAW and size != len(stored)):
-        raise BadRequestError("A chunk frame has an unknown codec or an impossible size.")
+        raise BadRequestError("A chunk frame has an unknown codec or an invalid size.")
     return Chunk(name, codec, size, stored)
 
 
@@ -160,7 +160,7 @@ class Decoder:
     def finish(self) -> None:
         """Check that the stream has ended with a whole END frame."""
         if self._last is not Kind.END:
-            raise BadRequestError("The stream of frames ends before its END.")
+            raise BadRequestError("The stream of frames ends before its END frame.")
 
     def _keep(self, part: memoryview) -> None:
         """Buffer a part of an incomplete frame."""
@@ -186,7 +186,7 @@ class Decoder:
         number, length = _FRAME_HEAD.unpack_from(view, at)
         kind = _KINDS.get(number)
         if kind is None or self._last is Kind.END or self._last is Kind.ERROR:
-            raise BadRequestError("A frame is of an unknown kind, or follows the last one.")
+            raise BadRequestError("A frame has an unknown kind, or follows the last frame.")
         if length > self._max_frame:
             raise BadRequestError(f"A frame is longer than {self._max_frame} bytes.")
         size = HEAD_SIZE + int(length)
