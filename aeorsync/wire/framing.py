@@ -137,9 +137,9 @@ class Decoder:
         view = memoryview(data)
         while self._begun and view:
             # Only the bytes that belong to the unfinished frame are joined to it.
-            lacking = self._needed - self._size
-            self._keep(view[:lacking])
-            view = view[lacking:]
+            missing = self._needed - self._size
+            self._keep(view[:missing])
+            view = view[missing:]
             if self._size < self._needed:
                 return frames
             joined = b"".join(self._begun)
