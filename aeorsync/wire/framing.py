@@ -126,7 +126,7 @@ class Decoder:
 
     def __init__(self, max_frame: int = MAX_FRAME) -> None:
         self._max_frame = max_frame
-        self._begun: list[Buffer] = []
+        self._incomplete: list[Buffer] = []
         self._size = 0
         self._needed = HEAD_SIZE
         self._last: Kind | None = None
@@ -135,18 +135,18 @@ class Decoder:
         """Return the frames that ``data`` completes, in order."""
         frames: list[Frame] = []
         view = memoryview(data)
-        while self._begun and view:
+        while self._incomplete and view:
             # Only the bytes that belong to the unfinished frame are joined to it.
             missing = self._needed - self._size
             self._keep(view[:missing])
             view = view[missing:]
             if self._size < self._needed:
                 return frames
-            joined = b"".join(self._begun)
-            self._begun, self._size = [], 0
+            joined = b"".join(self._incomplete)
+            self._incomplete, self._size = [], 0
             if not self._take(memoryview(joined), frames):
-                self._begun, self._size = [joined], len(joined)
-        if self._begun:
+                self._incomplete, self._size = [joined], len(joined)
+        if self._incomplete:
             return frames
         at = 0
         while size := self._take(view, frames, at):
@@ -164,15 +164,15 @@ class Decoder:
 
     def _keep(self, part: memoryview) -> None:
         """Buffer a part of an incomplete frame."""
-        self._begun.append(part)
+        self._incomplete.append(part)
         self._size += len(part)
-        if len(self._begun) >= _PARTS:
+        if len(self._incomplete) >= _PARTS:
             # Otherwise a frame that arrives byte by byte would take many times its size.
-            first, *rest = self._begun
+            first, *rest = self._incomplete
             whole = first if isinstance(first, bytearray) else bytearray(first)
             for each in rest:
                 whole += each
-            self._begun = [whole]
+            self._incomplete = [whole]
 
     def _take(self, view: memoryview, frames: list[Frame], at: int = 0) -> int:
         """Append the frame that starts at ``at`` and return its length, or 0 if it is incomplete.
