@@ -138,7 +138,7 @@ class Decoder:
         while self._incomplete and view:
             # Only the bytes that belong to the unfinished frame are joined to it.
             missing = self._needed - self._size
-            self._keep(view[:missing])
+            self._buffer_part(view[:missing])
             view = view[missing:]
             if self._size < self._needed:
                 return frames
@@ -154,7 +154,7 @@ class Decoder:
         if at < len(view):
             if self._last in _LAST:
                 raise BadRequestError("Bytes follow the last frame.")
-            self._keep(view[at:])
+            self._buffer_part(view[at:])
         return frames
 
     def finish(self) -> None:
@@ -162,7 +162,7 @@ class Decoder:
         if self._last is not Kind.END:
             raise BadRequestError("The stream of frames ends before its END frame.")
 
-    def _keep(self, part: memoryview) -> None:
+    def _buffer_part(self, part: memoryview) -> None:
         """Buffer a part of an incomplete frame."""
         self._incomplete.append(part)
         self._size += len(part)
