@@ -144,12 +144,12 @@ class Decoder:
                 return frames
             joined = b"".join(self._incomplete)
             self._incomplete, self._size = [], 0
-            if not self._take(memoryview(joined), frames):
+            if not self._extract_frame(memoryview(joined), frames):
                 self._incomplete, self._size = [joined], len(joined)
         if self._incomplete:
             return frames
         at = 0
-        while size := self._take(view, frames, at):
+        while size := self._extract_frame(view, frames, at):
             at += size
         if at < len(view):
             if self._last in _LAST:
@@ -174,7 +174,7 @@ class Decoder:
                 whole += each
             self._incomplete = [whole]
 
-    def _take(self, view: memoryview, frames: list[Frame], at: int = 0) -> int:
+    def _extract_frame(self, view: memoryview, frames: list[Frame], at: int = 0) -> int:
         """Append the frame that starts at ``at`` and return its length, or 0 if it is incomplete.
 
         Afterward, ``_needed`` holds the length of that frame, as far as it is known.
