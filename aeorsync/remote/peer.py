@@ -22,7 +22,7 @@ from aeorsync.remote.messages import CALL_TIMEOUT_S, Request
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
-from aeorsync.wire.brief import Mark, Same, diff_query
+from aeorsync.wire.brief import Mark, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
@@ -350,12 +350,12 @@ def _memory_size(chunk: Chunk | Delta) -> int:
     return len(chunk.stored) if isinstance(chunk, Chunk) else chunk.size
 
 
-def read_unchanged_reply(frames: Sequence[Frame]) -> Same | None:
+def read_unchanged_reply(frames: Sequence[Frame]) -> UnchangedReply | None:
     """Return the short "nothing changed" response, or None if the frames are a full page."""
     if len(frames) != 1 or frames[0].kind is not Kind.END:
         return None
     try:
-        return msgspec.msgpack.decode(frames[0].payload, type=Same)
+        return msgspec.msgpack.decode(frames[0].payload, type=UnchangedReply)
     except DECODE_ERRORS as error:
         raise BadRequestError(f"a page without a header is malformed: {error}") from error
 

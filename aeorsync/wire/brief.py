@@ -3,7 +3,7 @@
     POST /sync/clock?brief=true     the response is `BriefClock` as msgpack
     GET /sync/events?brief=true     the event ``hello`` has only ``seq``
     POST /sync/diff?same=MARK       if nothing changed since the cursor, the framed response is
-                                    only END `Same`. MARK is a digest of the root and knowledge
+                                    only END `UnchangedReply`. MARK is a digest of the root and knowledge
                                     vector that came with the cursor, which must be unchanged.
     POST /sync/diff?along=ROOT      the framed response has inline files: CHUNK frames before END,
                                     with small files that were written on the responding node.
@@ -43,7 +43,7 @@ class BriefHello(msgspec.Struct, frozen=True):
     seq: int
 
 
-class Same(msgspec.Struct, frozen=True):
+class UnchangedReply(msgspec.Struct, frozen=True):
     """A response that nothing changed. The root and knowledge vector of the cursor still apply."""
 
     node_id: int  # the responding node

@@ -15,7 +15,7 @@ from aeorsync.core.replication.cursors import Cursor, Phase, format_cursor, form
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.changes import operations
 from aeorsync.wire import limits
-from aeorsync.wire.brief import Same, mark
+from aeorsync.wire.brief import UnchangedReply, mark
 from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, Item
 from tests.api.blob_calls import commit_framed, file, frames_of, names
@@ -289,7 +289,7 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
     end = in_frames(call, peer, node_id=3, knowledge=True)[2]
     text = mark(end.root_hash, end.knowledge).text
     [word] = page(text, peer)
-    same = msgspec.msgpack.decode(word.payload, type=Same)
+    same = msgspec.msgpack.decode(word.payload, type=UnchangedReply)
     assert (word.kind, same.node_id, same.same) == (Kind.END, 7, True)
     for other, token in (("", peer), ("0" * 16, peer), (text, None)):
         assert len(page(other, token)) > 1, (other, token)

@@ -12,7 +12,7 @@ from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
-from aeorsync.wire.brief import Same, mark
+from aeorsync.wire.brief import UnchangedReply, mark
 from aeorsync.wire.sync import DiffEnd, pack
 from tests.cluster.pairs import put_each, recorded, versions_in_conflict
 from tests.support.cycles import context, cycle, noise, remove
@@ -256,11 +256,11 @@ async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer
     root, knowledge = theirs.head.root.hex(), ((theirs.head.incarnation, theirs.head.n),)
     sides = replace(context(ours, peer), asks_knowledge=True)
 
-    def answer_with(*frames: bytes, end: Same | DiffEnd) -> None:
+    def answer_with(*frames: bytes, end: UnchangedReply | DiffEnd) -> None:
         told = [*frames, framing.encode(framing.Kind.END, pack(end))]
         peer.frames = lambda name, honest: told if name == "diff" else honest
 
-    word = Same(peer.node_id, theirs.database_id, same=True)
+    word = UnchangedReply(peer.node_id, theirs.database_id, same=True)
     answer_with(end=word)
     with pytest.raises(BadRequestError, match="without a header"):
         await run_cycle(sides)
@@ -273,6 +273,6 @@ async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer
     answer_with(end=word)
     report = await run_cycle(sides)
     assert (report.told, report.root, report.is_partial) == (0, root, False)
-    answer_with(end=Same(peer.node_id + 1, theirs.database_id, same=True))
+    answer_with(end=UnchangedReply(peer.node_id + 1, theirs.database_id, same=True))
     with pytest.raises(UnavailableError, match="another node"):
         await run_cycle(sides)

@@ -769,7 +769,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "page that says little",
         lambda data: read_unchanged_reply([framing.Frame(framing.Kind.END, data)]),
-        [PACK(brief.Same(7, 1, same=True))],
+        [PACK(brief.UnchangedReply(7, 1, same=True))],
         ("remote.peer:read_same", "remote.framed:read_chunk"),
         PACK,
     ),
