@@ -22,7 +22,7 @@ from aeorsync.remote.messages import CALL_TIMEOUT_S, Request
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
-from aeorsync.wire.brief import Mark, UnchangedReply, diff_query
+from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
@@ -182,7 +182,7 @@ class PeerClient:
         asker: int | None,
         excludes: Sequence[str] | None = None,
         *,
-        knowledge: bool | Mark = False,
+        knowledge: bool | StateDigest = False,
         held: tuple[bytes, bytes] | None = None,
     ) -> DiffPage:
         """Request a page of the changes since ``cursor``.
@@ -206,7 +206,7 @@ class PeerClient:
         headers = {"Content-Type": "application/json", "Accept-Encoding": accept(self.encoding)}
         if asker is not None:
             headers[NODE_HEADER] = str(asker)
-        mark = knowledge if isinstance(knowledge, Mark) else None
+        mark = knowledge if isinstance(knowledge, StateDigest) else None
         takes_inline = held and not lists and self.encoding is Encoding.ZSTD
         path = f"/sync/diff{diff_query(mark, held[0] if held and takes_inline else None)}"
         frames, _ = await self._fetch_frames(path, body, headers)

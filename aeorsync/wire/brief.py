@@ -51,20 +51,20 @@ class UnchangedReply(msgspec.Struct, frozen=True):
     same: bool  # always true
 
 
-class Mark(NamedTuple):
+class StateDigest(NamedTuple):
     """A digest of a node's root and knowledge vector at the end of a page."""
 
     root_hash: str  # hex root of its live tree
     text: str  # a short hash of the root and the knowledge, hex
 
 
-def mark(root_hash: str, knowledge: Vector) -> Mark:
+def mark(root_hash: str, knowledge: Vector) -> StateDigest:
     """Return the digest of a node with this root and knowledge vector."""
     text = blake3(root_hash.encode() + _encode(knowledge)).hexdigest(length=_MARK_SIZE)
-    return Mark(root_hash, text)
+    return StateDigest(root_hash, text)
 
 
-def diff_query(same: Mark | None, along: bytes | None) -> str:
+def diff_query(same: StateDigest | None, along: bytes | None) -> str:
     """Return the query string of a diff request, including its question mark.
 
     ``same`` came with the cursor. ``along`` is the root of the requesting node's live tree.

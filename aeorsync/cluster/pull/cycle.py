@@ -38,7 +38,7 @@ from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import MergeCounts, Repository
-from aeorsync.wire.brief import Mark, mark
+from aeorsync.wire.brief import StateDigest, mark
 from aeorsync.wire.peers import CycleTold
 from aeorsync.wire.sync import DiffEnd
 
@@ -119,7 +119,7 @@ class PullState:
     recorded: CursorRecord | None = None
     known_at: str = ""  # the cursor that came with the peer's last knowledge vector
     # A digest of the peer's root and knowledge vector at that time, see `wire.brief`.
-    known: Mark | None = None
+    known: StateDigest | None = None
 
 
 class PeerContext(msgspec.Struct, frozen=True):
@@ -226,7 +226,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     remote, link = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
     asks = context.asks_knowledge and not link.has_local_filter
-    knowledge: bool | Mark = asks
+    knowledge: bool | StateDigest = asks
     if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known
     head = context.repository.head

@@ -26,7 +26,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.brief import ROOT_DIGITS, Mark
+from aeorsync.wire.brief import ROOT_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Kind, encode, parse_chunk
@@ -56,7 +56,7 @@ class Wire:
         asker: int | None,
         excludes: Sequence[str] | None = None,
         *,
-        knowledge: bool | Mark = False,
+        knowledge: bool | StateDigest = False,
         held: tuple[bytes, bytes] | None = None,
     ) -> DiffPage:
         wanted = Filter.parse(paths, excludes)

@@ -26,7 +26,7 @@ from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, rea
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import DeltaEncoder
-from aeorsync.wire.brief import ROOT_DIGITS, Mark
+from aeorsync.wire.brief import ROOT_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Frame, Kind, encode, parse_chunk
@@ -104,7 +104,7 @@ class Wire:
         asker: int | None,
         excludes: Sequence[str] | None = None,
         *,
-        knowledge: bool | Mark = False,
+        knowledge: bool | StateDigest = False,
         held: tuple[bytes, bytes] | None = None,
     ) -> DiffPage:
         sieve = ReaderFilter(
