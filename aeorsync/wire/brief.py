@@ -58,7 +58,7 @@ class StateDigest(NamedTuple):
     text: str  # a short hash of the root and the knowledge, hex
 
 
-def mark(root_hash: str, knowledge: Vector) -> StateDigest:
+def state_digest(root_hash: str, knowledge: Vector) -> StateDigest:
     """Return the digest of a node with this root and knowledge vector."""
     text = blake3(root_hash.encode() + _encode(knowledge)).hexdigest(length=_MARK_SIZE)
     return StateDigest(root_hash, text)

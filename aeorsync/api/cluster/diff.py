@@ -68,7 +68,7 @@ from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits
-from aeorsync.wire.brief import ROOT_DIGITS, UnchangedReply, mark
+from aeorsync.wire.brief import ROOT_DIGITS, UnchangedReply, state_digest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import NS_PER_MS, print_etag
 from aeorsync.wire.sync import (
@@ -269,7 +269,7 @@ def _frames(
     page = read_page(repository, cursor, reader_filter, most, options.held)
     head, same = page.head, options.same
     known = None if page.has_more else known
-    if page.cursor == cursor and known is not None and same == mark(head.root.hex(), known).text:
+    if page.cursor == cursor and known is not None and same == state_digest(head.root.hex(), known).text:
         unchanged = UnchangedReply(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
     cursor_text = format_cursor(page.cursor, given.mark)

@@ -38,7 +38,7 @@ from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import MergeCounts, Repository
-from aeorsync.wire.brief import StateDigest, mark
+from aeorsync.wire.brief import StateDigest, state_digest
 from aeorsync.wire.peers import CycleTold
 from aeorsync.wire.sync import DiffEnd
 
@@ -218,7 +218,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await bridge.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
-        context.state.known = mark(end.root_hash, end.knowledge)
+        context.state.known = state_digest(end.root_hash, end.knowledge)
 
 
 async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:

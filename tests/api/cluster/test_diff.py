@@ -15,7 +15,7 @@ from aeorsync.core.replication.cursors import Cursor, Phase, format_cursor, form
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.changes import operations
 from aeorsync.wire import limits
-from aeorsync.wire.brief import UnchangedReply, mark
+from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, Item
 from tests.api.blob_calls import commit_framed, file, frames_of, names
@@ -287,7 +287,7 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
     put(call.repository, "/a", b"a")
     peer = call.here.mint(scope=SYNC_SCOPE)
     end = in_frames(call, peer, node_id=3, knowledge=True)[2]
-    text = mark(end.root_hash, end.knowledge).text
+    text = state_digest(end.root_hash, end.knowledge).text
     [word] = page(text, peer)
     same = msgspec.msgpack.decode(word.payload, type=UnchangedReply)
     assert (word.kind, same.node_id, same.same) == (Kind.END, 7, True)
@@ -299,4 +299,4 @@ def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
     assert len(page(text, peer)) > 1
     end = in_frames(call, peer, node_id=3, knowledge=True)[2]
     put(call.repository, "/b", b"b")
-    assert len(page(mark(end.root_hash, end.knowledge).text, peer)) > 2
+    assert len(page(state_digest(end.root_hash, end.knowledge).text, peer)) > 2

@@ -12,7 +12,7 @@ from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
-from aeorsync.wire.brief import UnchangedReply, mark
+from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.sync import DiffEnd, pack
 from tests.cluster.pairs import put_each, recorded, versions_in_conflict
 from tests.support.cycles import context, cycle, noise, remove
@@ -269,7 +269,7 @@ async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer
         end=DiffEnd("feed:1:0", more=False, root_hash=root, knowledge=knowledge),
     )
     await run_cycle(sides)
-    assert sides.state.known == mark(root, knowledge)
+    assert sides.state.known == state_digest(root, knowledge)
     answer_with(end=word)
     report = await run_cycle(sides)
     assert (report.told, report.root, report.is_partial) == (0, root, False)
