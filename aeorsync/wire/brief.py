@@ -21,7 +21,7 @@ from blake3 import blake3
 
 from aeorsync.core.versions import Vector
 
-_MARK_SIZE = 8
+_DIGEST_SIZE = 8
 ROOT_DIGITS: Final = 16
 """Hex digits of a root in ``along``: enough to see whether both nodes have the same tree."""
 _encode = msgspec.msgpack.Encoder().encode
@@ -60,7 +60,7 @@ class StateDigest(NamedTuple):
 
 def state_digest(root_hash: str, knowledge: Vector) -> StateDigest:
     """Return the digest of a node with this root and knowledge vector."""
-    text = blake3(root_hash.encode() + _encode(knowledge)).hexdigest(length=_MARK_SIZE)
+    text = blake3(root_hash.encode() + _encode(knowledge)).hexdigest(length=_DIGEST_SIZE)
     return StateDigest(root_hash, text)
 
 
