@@ -22,7 +22,7 @@ from blake3 import blake3
 from aeorsync.core.versions import Vector
 
 _DIGEST_SIZE = 8
-ROOT_DIGITS: Final = 16
+ROOT_PREFIX_DIGITS: Final = 16
 """Hex digits of a root in ``along``: enough to see whether both nodes have the same tree."""
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -71,5 +71,5 @@ def diff_query(same: StateDigest | None, along: bytes | None) -> str:
     """
     parameters = [] if same is None else [f"same={same.text}"]
     if along is not None:
-        parameters.append(f"along={along.hex()[:ROOT_DIGITS]}")
+        parameters.append(f"along={along.hex()[:ROOT_PREFIX_DIGITS]}")
     return f"?{'&'.join(parameters)}" if parameters else ""

@@ -68,7 +68,7 @@ from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits
-from aeorsync.wire.brief import ROOT_DIGITS, UnchangedReply, state_digest
+from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, UnchangedReply, state_digest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import NS_PER_MS, print_etag
 from aeorsync.wire.sync import (
@@ -301,7 +301,7 @@ def _frames(
 def _wants_inline_files(options: DiffOptions, root: str) -> bool:
     """Whether a node wants inline files, and may lack some because its tree differs from ours."""
     theirs = options.along
-    return theirs is not None and not (len(theirs) == ROOT_DIGITS and root.startswith(theirs))
+    return theirs is not None and not (len(theirs) == ROOT_PREFIX_DIGITS and root.startswith(theirs))
 
 
 # In JSON

@@ -26,7 +26,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.brief import ROOT_DIGITS, StateDigest
+from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Kind, encode, parse_chunk
@@ -67,7 +67,7 @@ class Wire:
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, bool(knowledge))
         elif roots is not None:
-            wishes = diff.DiffOptions(knows=bool(knowledge), along=roots[0][:ROOT_DIGITS])
+            wishes = diff.DiffOptions(knows=bool(knowledge), along=roots[0][:ROOT_PREFIX_DIGITS])
         frames = Decoder().feed(diff._frames(self._server, place, sieve, wishes)[0])
         along = [frame for frame in frames if frame.kind is Kind.CHUNK]
         told = [encode(*frame) for frame in frames if frame.kind is not Kind.CHUNK]

@@ -26,7 +26,7 @@ from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, rea
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import DeltaEncoder
-from aeorsync.wire.brief import ROOT_DIGITS, StateDigest
+from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Frame, Kind, encode, parse_chunk
@@ -121,7 +121,7 @@ class Wire:
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, knows)
         elif roots is not None:
-            wishes = diff.DiffOptions(knows=knows, along=roots[0][:ROOT_DIGITS])
+            wishes = diff.DiffOptions(knows=knows, along=roots[0][:ROOT_PREFIX_DIGITS])
         body = self._carry(lambda: diff._frames(self._server, place, sieve, wishes)[0])
         frames = Decoder().feed(body)
         return DiffPage(
