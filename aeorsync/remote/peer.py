@@ -23,7 +23,7 @@ from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
 from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
-from aeorsync.wire.compression import Encoding, accept
+from aeorsync.wire.compression import Encoding, accept_encoding_header
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import PULSE, read_pulse
@@ -203,7 +203,7 @@ class PeerClient:
                 current_graves_hash=lists[1].hex() if lists else None,
             )
         )
-        headers = {"Content-Type": "application/json", "Accept-Encoding": accept(self.encoding)}
+        headers = {"Content-Type": "application/json", "Accept-Encoding": accept_encoding_header(self.encoding)}
         if asker is not None:
             headers[NODE_HEADER] = str(asker)
         mark = knowledge if isinstance(knowledge, StateDigest) else None

@@ -32,7 +32,7 @@ class Encoding(Enum):
     NONE = "none"
 
 
-def accept(encoding: Encoding) -> str:
+def accept_encoding_header(encoding: Encoding) -> str:
     """Return the ``Accept-Encoding`` value that requests an encoding."""
     return "identity" if encoding is Encoding.NONE else encoding.value
 

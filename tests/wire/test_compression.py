@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding, accept, accepted
+from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding, accept_encoding_header, accepted
 
 
 @pytest.mark.parametrize("encoding", Encoding)
 def test_accept_encoding_header_round_trips(encoding: Encoding) -> None:
-    assert accepted(accept(encoding)) is encoding
+    assert accepted(accept_encoding_header(encoding)) is encoding
 
 
 @pytest.mark.parametrize(
