@@ -37,7 +37,7 @@ def accept_encoding_header(encoding: Encoding) -> str:
     return "identity" if encoding is Encoding.NONE else encoding.value
 
 
-def accepted(header: str | None) -> Encoding:
+def negotiate_encoding(header: str | None) -> Encoding:
     """Return the first encoding in the module's table that an ``Accept-Encoding`` allows."""
     names = _names("*" if header is None else header)  # an empty header refuses all encodings
     if names & {"zstd", "*"}:

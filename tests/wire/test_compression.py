@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding, accept_encoding_header, accepted
+from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding, accept_encoding_header, negotiate_encoding
 
 
 @pytest.mark.parametrize("encoding", Encoding)
 def test_accept_encoding_header_round_trips(encoding: Encoding) -> None:
-    assert accepted(accept_encoding_header(encoding)) is encoding
+    assert negotiate_encoding(accept_encoding_header(encoding)) is encoding
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_accept_encoding_header_round_trips(encoding: Encoding) -> None:
 def test_accept_encoding_of_other_clients_is_parsed(
     header: str | None, encoding: Encoding
 ) -> None:
-    assert accepted(header) is encoding
+    assert negotiate_encoding(header) is encoding
 
 
 @settings(max_examples=25)

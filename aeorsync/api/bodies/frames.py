@@ -21,7 +21,7 @@ from aeorsync.errors import AeorError, BadRequestError, CorruptError
 from aeorsync.runtime import bridge
 from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.wire.compression import Compressor, Encoding, accepted
+from aeorsync.wire.compression import Compressor, Encoding, negotiate_encoding
 from aeorsync.wire.framing import HEAD_SIZE, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.limits import FRAME_COST, KIB, MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
@@ -51,7 +51,7 @@ def wants_frames(request: Request) -> bool:
 
 def requested_encoding(request: Request) -> Encoding:
     """Return the compression that the client requests."""
-    return accepted(request.headers.get("accept-encoding"))
+    return negotiate_encoding(request.headers.get("accept-encoding"))
 
 
 async def framed_response(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
