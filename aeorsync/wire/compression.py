@@ -45,7 +45,7 @@ def negotiate_encoding(header: str | None) -> Encoding:
     return Encoding.GZIP if "gzip" in names else Encoding.NONE
 
 
-def takes_gzip(header: str) -> bool:
+def accepts_gzip(header: str) -> bool:
     """Return whether an ``Accept-Encoding`` header lists gzip."""
     return "gzip" in _names(header)
 

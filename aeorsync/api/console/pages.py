@@ -24,7 +24,7 @@ from starlette.types import Scope
 
 from aeorsync.api.web.problems import MethodError
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.compression import takes_gzip
+from aeorsync.wire.compression import accepts_gzip
 from aeorsync.wire.headers import parse_etags, print_etag
 
 HOME: Final = "/console/"
@@ -161,7 +161,7 @@ def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
     if _is_known(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):
         return Response(status_code=304, headers=fields)
-    if takes_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
+    if accepts_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
         fields["Content-Encoding"] = "gzip"
         return Response(file.packed, 200, fields, file.media_type)
     return Response(file.body, 200, fields, file.media_type)
