@@ -39,7 +39,7 @@ def accept_encoding_header(encoding: Encoding) -> str:
 
 def negotiate_encoding(header: str | None) -> Encoding:
     """Return the first encoding in the module's table that an ``Accept-Encoding`` allows."""
-    names = _names("*" if header is None else header)  # an empty header refuses all encodings
+    names = _accepted_names("*" if header is None else header)  # an empty header refuses all encodings
     if names & {"zstd", "*"}:
         return Encoding.ZSTD
     return Encoding.GZIP if "gzip" in names else Encoding.NONE
@@ -47,10 +47,10 @@ def negotiate_encoding(header: str | None) -> Encoding:
 
 def accepts_gzip(header: str) -> bool:
     """Return whether an ``Accept-Encoding`` header lists gzip."""
-    return "gzip" in _names(header)
+    return "gzip" in _accepted_names(header)
 
 
-def _names(header: str) -> set[str]:
+def _accepted_names(header: str) -> set[str]:
     words = (word.partition(";") for word in header.lower().split(","))
     return {name.strip() for name, _, weight in words if not _is_zero(weight)}
 
