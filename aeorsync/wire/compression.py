@@ -52,10 +52,10 @@ def accepts_gzip(header: str) -> bool:
 
 def _accepted_names(header: str) -> set[str]:
     words = (word.partition(";") for word in header.lower().split(","))
-    return {name.strip() for name, _, weight in words if not _is_zero(weight)}
+    return {name.strip() for name, _, weight in words if not _is_zero_weight(weight)}
 
 
-def _is_zero(weight: str) -> bool:
+def _is_zero_weight(weight: str) -> bool:
     name, _, value = weight.strip().partition("=")
     return name.strip() == "q" and value.strip().strip("0") in {"", "."}
 
