@@ -18,7 +18,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import KIB
 
-PIECE: Final = 256 * KIB
+MAX_OUTPUT_SIZE: Final = 256 * KIB
 """Maximum number of bytes that are decompressed at a time."""
 _LEVEL: Final = 1
 _GZIP_WINDOW: Final = 31
@@ -76,7 +76,7 @@ class Compressor:
 
 
 class Decompressor:
-    """Decompresses a gzip stream, in pieces of at most `PIECE` bytes to bound the memory."""
+    """Decompresses a gzip stream, in pieces of at most `MAX_OUTPUT_SIZE` bytes to bound the memory."""
 
     def __init__(self) -> None:
         self._stream = zlib.decompressobj(_GZIP_WINDOW)
@@ -91,7 +91,7 @@ class Decompressor:
             if self._stream.eof:
                 raise BadRequestError("bytes follow the end of a compressed response")
             try:
-                piece = self._stream.decompress(data, PIECE)
+                piece = self._stream.decompress(data, MAX_OUTPUT_SIZE)
             except zlib.error as error:
                 raise BadRequestError(f"a response is not gzip: {error}") from error
             data = self._stream.unconsumed_tail or self._stream.unused_data

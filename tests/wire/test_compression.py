@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding, accept_encoding_header, negotiate_encoding
+from aeorsync.wire.compression import MAX_OUTPUT_SIZE, Compressor, Decompressor, Encoding, accept_encoding_header, negotiate_encoding
 
 
 @pytest.mark.parametrize("encoding", Encoding)
@@ -49,11 +49,11 @@ def test_compressed_data_round_trips_however_it_is_split(parts: list[bytes], cut
 
 
 def test_decompression_bomb_is_inflated_only_on_demand() -> None:
-    bomb = zlib.compress(bytes(20 * PIECE), wbits=31)
-    assert len(bomb) < PIECE // 10
+    bomb = zlib.compress(bytes(20 * MAX_OUTPUT_SIZE), wbits=31)
+    assert len(bomb) < MAX_OUTPUT_SIZE // 10
     inflater = Decompressor()
     pieces = inflater.feed(bomb)
-    assert [len(next(pieces)) for _ in range(3)] == [PIECE] * 3
+    assert [len(next(pieces)) for _ in range(3)] == [MAX_OUTPUT_SIZE] * 3
 
 
 @pytest.mark.parametrize(
