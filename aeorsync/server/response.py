@@ -30,7 +30,7 @@ from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.socket_writer import SocketWriter
 from aeorsync.wire import limits
-from aeorsync.wire.dates import print_date
+from aeorsync.wire.dates import format_date
 
 HTTP_1_0: Final = "1.0"
 """The version of HTTP that has neither chunks nor ``100 Continue``."""
@@ -64,7 +64,7 @@ _WEBDAV_HEADERS: Final = {
 
 @lru_cache(maxsize=1)
 def _build_date_header(seconds: int) -> tuple[bytes, bytes]:
-    return b"date", print_date(seconds).encode()
+    return b"date", format_date(seconds).encode()
 
 
 def date_field() -> tuple[bytes, bytes]:

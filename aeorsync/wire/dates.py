@@ -8,7 +8,7 @@ MAX_DATE = 64  # characters
 
 
 @lru_cache(maxsize=1024)
-def print_date(seconds: int) -> str:
+def format_date(seconds: int) -> str:
     """Return the value of a header such as Last-Modified."""
     return formatdate(seconds, usegmt=True)
 

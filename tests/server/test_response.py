@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.server import http1, response
 from aeorsync.server.http1 import BoundedProtocol
-from aeorsync.wire.dates import print_date
+from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, IN_ASYNCIO, LAST, Site, statuses
 from tests.support.clock import FakeClock
@@ -79,7 +79,7 @@ async def test_aborted_response_never_looks_complete(site: Site) -> None:
 async def test_date_header_is_current(site: Site) -> None:
     with patch.object(response, "_clock", clock := FakeClock()):
         for _ in range(2):
-            assert f"date: {print_date(clock.now_ms() // 1000)}\r\n".encode() in await site.say(
+            assert f"date: {format_date(clock.now_ms() // 1000)}\r\n".encode() in await site.say(
                 LAST
             )
             clock.now += 1000

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.wire.dates import parse_date, print_date
+from aeorsync.wire.dates import parse_date, format_date
 
 SECONDS = 784_111_777
 
@@ -20,7 +20,7 @@ def test_all_three_forms_of_a_date_are_read(text: str) -> None:
 
 
 def test_date_is_formatted_in_the_preferred_http_format() -> None:
-    assert print_date(SECONDS) == "Sun, 06 Nov 1994 08:49:37 GMT"
+    assert format_date(SECONDS) == "Sun, 06 Nov 1994 08:49:37 GMT"
 
 
 @pytest.mark.parametrize(

@@ -55,7 +55,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.sync_history import CycleSums
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.dates import print_date
+from aeorsync.wire.dates import format_date
 from aeorsync.wire.peers import JoiningRequest, PeerTerms
 
 Work = Callable[[Call, Any], Awaitable[object]]
@@ -269,7 +269,7 @@ def _last_written(repository: Repository) -> dict[int, int]:
 
 
 def _format_date(at_ms: int) -> str | None:
-    return print_date(at_ms // 1000) if at_ms else None
+    return format_date(at_ms // 1000) if at_ms else None
 
 
 # Routes

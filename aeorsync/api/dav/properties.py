@@ -24,7 +24,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.dates import print_date
+from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB
 
 EXECUTABLE: Final = "{http://apache.org/dav/props/}executable"
@@ -46,7 +46,7 @@ _LAST_S: Final = 253_402_300_799
 """The last second of the year 9999."""
 
 
-_date = lru_cache(4096)(print_date)
+_date = lru_cache(4096)(format_date)
 
 
 @dataclass(frozen=True, slots=True)

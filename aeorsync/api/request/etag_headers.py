@@ -34,7 +34,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, EntityTags
-from aeorsync.wire.dates import parse_date, print_date
+from aeorsync.wire.dates import parse_date, format_date
 from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
 BASE_HEADER = "X-AeorSync-Base"
@@ -174,7 +174,7 @@ class Validators:
         fields = [(b"etag", self.tag.encode())]
         if self.changed is not None:
             is_later = self.changed > now_ms // 1000 and not self.is_date_user_supplied
-            date = print_date(now_ms // 1000 if is_later else self.changed)
+            date = format_date(now_ms // 1000 if is_later else self.changed)
             fields.append((b"last-modified", date.encode()))
         return fields
 

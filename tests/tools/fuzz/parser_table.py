@@ -1297,7 +1297,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         latin(dates.parse_date),
         lines("Sun, 06 Nov 1994 08:49:37 GMT", "Sunday, 06-Nov-94 08:49:37 GMT"),
         ("wire.dates:parse_date",),
-        lambda seconds: b"" if seconds is None else dates.print_date(seconds).encode(),
+        lambda seconds: b"" if seconds is None else dates.format_date(seconds).encode(),
     ),
     Parser(
         "mtime",
