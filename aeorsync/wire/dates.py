@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from email.utils import formatdate, parsedate_tz
 from functools import lru_cache
 
-MAX_DATE = 64  # characters
+MAX_DATE_LENGTH = 64  # characters
 
 
 @lru_cache(maxsize=1024)
@@ -15,7 +15,7 @@ def format_date(seconds: int) -> str:
 
 def parse_date(text: str) -> int | None:
     """Return the time of a date in one of the three forms of RFC 9110, or else None."""
-    if len(text) > MAX_DATE:
+    if len(text) > MAX_DATE_LENGTH:
         return None
     try:
         parts = parsedate_tz(text)
