@@ -76,10 +76,10 @@ def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
 
 def encode_delta(delta: Delta) -> bytes:
     """Return one DELTA frame."""
-    return framing.encode(framing.Kind.DELTA, join_delta(delta))
+    return framing.encode(framing.Kind.DELTA, delta_payload(delta))
 
 
-def join_delta(delta: Delta) -> bytes:
+def delta_payload(delta: Delta) -> bytes:
     """Return the payload of the frame for a delta or a recipe."""
     head = _HEAD.pack(delta.id, delta.size, len(delta.bases))
     return b"".join((head, *delta.bases, delta.stored))
@@ -128,7 +128,7 @@ def parse_parts(payload: bytes) -> tuple[bytes, bytes]:
 
 def encode_recipe(recipe: Delta) -> bytes:
     """Return one RECIPE frame; its steps are in ``stored``."""
-    return framing.encode(framing.Kind.RECIPE, join_delta(recipe))
+    return framing.encode(framing.Kind.RECIPE, delta_payload(recipe))
 
 
 def parse_recipe(payload: bytes) -> Delta:
