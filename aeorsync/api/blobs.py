@@ -82,7 +82,7 @@ from aeorsync.wire.blobs import (
     ConfigReply,
     StoredReply,
 )
-from aeorsync.wire.deltas import MAX_DESCRIBED, Delta, RecipesReply, encode_parts, parse_recipe
+from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, RecipesReply, encode_parts, parse_recipe
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import COMING
 from aeorsync.wire.limits import MIB
@@ -304,7 +304,7 @@ async def get_chunk_signatures(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
-        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, memory.reserve)
+        body = await call.bytes(MAX_PARTS_REQUEST_IDS * HASH_SIZE, memory.reserve)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]

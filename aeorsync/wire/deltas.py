@@ -98,7 +98,7 @@ def parse_delta(payload: bytes) -> Delta:
     return Delta(name, size, tuple(parse_ids(payload[_HEAD.size : start])), payload[start:])
 
 
-MAX_DESCRIBED = 1_000
+MAX_PARTS_REQUEST_IDS = 1_000
 """Maximum number of chunks whose parts can be requested at once."""
 
 

@@ -15,7 +15,7 @@ from aeorsync.core.chunks.signature import chunk_signature, encode_delta
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire import limits
-from aeorsync.wire.deltas import MAX_DESCRIBED, Delta, encode_recipe, parse_parts
+from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, encode_recipe, parse_parts
 from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
 from tests.api.blob_calls import (
@@ -312,5 +312,5 @@ def test_malformed_recipe_list_or_id_list_is_rejected(held: Browser) -> None:
     good = encode_recipe(recipe(NEW, OLD))
     for body in (b"", END, HEADER, good + END, framed(b"x"), HEADER + good, b"x" * 99):
         assert held.status("POST", "/blobs/recipes", content=body, headers=FRAMES) == 400, body
-    for body, status in ((b"x", 400), (bytes(32 * (MAX_DESCRIBED + 1)), 413)):
+    for body, status in ((b"x", 400), (bytes(32 * (MAX_PARTS_REQUEST_IDS + 1)), 413)):
         assert held.status("POST", "/blobs/parts", content=body, headers=IDS) == status

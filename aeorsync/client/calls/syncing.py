@@ -260,7 +260,7 @@ class SyncCalls(BaseCalls):
         """Return the part lists of chunks by ID, omitting missing or inaccessible chunks.
 
         Args:
-            ids: At most `wire.deltas.MAX_DESCRIBED` IDs. The server must support deltas.
+            ids: At most `wire.deltas.MAX_PARTS_REQUEST_IDS` IDs. The server must support deltas.
         """
         fields = {"Content-Type": IDS_TYPE, "Accept": FRAMES_TYPE, "Accept-Encoding": "zstd"}
         found: dict[bytes, bytes] = {}

@@ -16,7 +16,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
-from aeorsync.wire.deltas import MAX_DESCRIBED, Bases, Delta
+from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Bases, Delta
 from aeorsync.wire.framing import Chunk
 
 MIN_DELTA_CHUNK_SIZE: Final = 16 * 1024
@@ -37,7 +37,7 @@ class RecipeSender:
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
         requested = list(dict.fromkeys(base for some in bases.values() for base in some))
-        signatures = await self._context.server.parts(requested[:MAX_DESCRIBED])
+        signatures = await self._context.server.parts(requested[:MAX_PARTS_REQUEST_IDS])
         recipes = await bridge.run(_encode_recipes, chunks, bases, signatures)
         if not recipes:
             self._is_disabled = True
