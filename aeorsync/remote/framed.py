@@ -11,13 +11,13 @@ from aeorsync.remote.connection import Connection, Pacer
 from aeorsync.remote.messages import Request
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Encoding, accept_encoding_header
-from aeorsync.wire.deltas import WANTS_TYPE, Bases, Delta, encode_wants, parse_delta
+from aeorsync.wire.deltas import WANTS_TYPE, DeltaBases, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 
 ChunkFetchMode = Literal["checked", "held", "own"]
 """See `wire.sync.CHUNKS_HEADER`."""
-NO_BASES: Final[Bases] = {}
+NO_BASES: Final[DeltaBases] = {}
 
 
 async def stream_frames(
@@ -43,7 +43,7 @@ async def stream_frames(
 async def fetch_chunks(  # chunk IDs and transfer options
     connection: Connection,
     ids: Sequence[bytes],
-    bases: Bases = NO_BASES,
+    bases: DeltaBases = NO_BASES,
     *,
     manner: ChunkFetchMode | None = None,
     encoding: Encoding = Encoding.ZSTD,

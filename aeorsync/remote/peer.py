@@ -24,7 +24,7 @@ from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
 from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept_encoding_header
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import PULSE, read_pulse
 from aeorsync.wire.limits import FRAME_COST, MAX_PAGE_BYTES, MIB
@@ -223,7 +223,7 @@ class PeerClient:
         ids: Sequence[bytes],
         receive: ChunkReceiver,
         manner: framed.ChunkFetchMode | None = None,
-        bases: Bases = framed.NO_BASES,
+        bases: DeltaBases = framed.NO_BASES,
     ) -> set[bytes]:
         """Fetch chunks and pass them to ``receive`` as they arrive, a few MiB at a time.
 

@@ -37,7 +37,7 @@ from aeorsync.wire.limits import MAX_CHUNK
 WANTS_TYPE: Final = "application/vnd.aeorsync.wants"
 _HEAD: Final = struct.Struct(">32sIB")
 
-Bases = Mapping[bytes, Sequence[bytes]]
+DeltaBases = Mapping[bytes, Sequence[bytes]]
 """The delta bases that the receiver has, by the id of the requested chunk."""
 
 
@@ -50,7 +50,7 @@ class Delta(NamedTuple):
     stored: bytes  # the zstd frame, or the steps of a recipe, at most `MAX_CHUNK` bytes
 
 
-def encode_wants(ids: Sequence[bytes], bases: Bases) -> bytes:
+def encode_wants(ids: Sequence[bytes], bases: DeltaBases) -> bytes:
     """Return the body that requests chunks, with delta bases for some of them."""
     parts: list[bytes] = []
     for name in ids:

@@ -28,7 +28,7 @@ from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk
 from tests.folder.stories import Person, are_equal, counted, has, share, told, watched, watching
 from tests.support.loops import until
@@ -44,7 +44,7 @@ class Gated(AsyncClient):
         self.gates = [asyncio.Event() for _ in range(waits)]
 
     async def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncGenerator[Chunk | Delta, None]:
         number = self.asked - self.passes
         self.asked += 1
@@ -76,7 +76,7 @@ class Damaged(AsyncClient):
     """A client whose server has corrupted one byte of each chunk. A peer has good copies."""
 
     async def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncGenerator[Chunk | Delta, None]:
         async for chunk in super().chunks(ids, bases, checked=checked):
             wrong = bytes([chunk.stored[0] ^ 1]) + bytes(chunk.stored[1:])

@@ -17,7 +17,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
 from aeorsync.wire.deleted import TrashReply, TrashRequest
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
 from tests.support.loops import run
@@ -187,7 +187,7 @@ class HostileServer:
         )
 
     async def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
         """What it has of them, or lies."""
         del bases, checked

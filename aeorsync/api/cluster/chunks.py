@@ -51,7 +51,7 @@ from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire import framing, limits
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.deltas import WANTS_TYPE, Bases, encode_delta, parse_wants
+from aeorsync.wire.deltas import WANTS_TYPE, DeltaBases, encode_delta, parse_wants
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     CHUNKS_HEADER,
@@ -176,10 +176,10 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     )
 
 
-async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], Bases]:
+async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]:
     """Read the request: chunk ids keyed by their text, and delta bases for some of them."""
     given = call.request.headers.get("content-type", "")
-    read: Callable[[bytes], tuple[dict[str, bytes], Bases]] = partial(_hex_ids, call)
+    read: Callable[[bytes], tuple[dict[str, bytes], DeltaBases]] = partial(_hex_ids, call)
     if given.startswith(WANTS_TYPE):
         read = _wants
     elif given.startswith(IDS_TYPE):
@@ -191,19 +191,19 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], Bases]:
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.reserve))
 
 
-def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:
+def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     """Parse hex chunk ids, keyed by their text. Invalid ids count as unknown chunks."""
     hashes = call.parse(body, ChunksRequest).hashes
     _check_count(len(hashes))
     return {text: parse_hash(text) for text in hashes if _NAME(text)}, {}
 
 
-def _raw_ids(body: bytes) -> tuple[dict[str, bytes], Bases]:
+def _raw_ids(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     _check_count(len(body) // HASH_SIZE)
     return {name.hex(): name for name in parse_ids(body)}, {}
 
 
-def _wants(body: bytes) -> tuple[dict[str, bytes], Bases]:
+def _wants(body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
     _check_count(len(body) // HASH_SIZE)
     bases = parse_wants(body)
     return {name.hex(): name for name in bases}, bases
@@ -279,7 +279,7 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
     return None
 
 
-def _select_reader(request: Request, repository: Repository, bases: Bases) -> _Read:
+def _select_reader(request: Request, repository: Repository, bases: DeltaBases) -> _Read:
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
@@ -346,7 +346,7 @@ def _frame_batch(
 
 def _delta_batch(
     maker: DeltaEncoder,
-    bases: Bases,
+    bases: DeltaBases,
     repository: Repository,
     part: Sequence[bytes],
     missing: list[bytes],

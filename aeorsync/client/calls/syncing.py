@@ -41,7 +41,7 @@ from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, Stream
 from aeorsync.runtime import randomness
 from aeorsync.wire import blobs, framing
 from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
-from aeorsync.wire.deltas import Bases, Delta, RecipesReply, encode_recipe, parse_parts
+from aeorsync.wire.deltas import DeltaBases, Delta, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import COMING, ID_HEADER
 from aeorsync.wire.limits import MIB
@@ -399,7 +399,7 @@ class SyncCalls(BaseCalls):
         )
 
     def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncGenerator[Chunk | Delta, None]:
         """Download chunks and yield them as they arrive. Close the iterator to stop.
 
@@ -419,7 +419,7 @@ class SyncCalls(BaseCalls):
         return BatchedIterator(self._chunk_batches(ids, bases, checked=checked))
 
     async def _chunk_batches(
-        self, ids: Sequence[bytes], bases: Bases | None, *, checked: bool
+        self, ids: Sequence[bytes], bases: DeltaBases | None, *, checked: bool
     ) -> AsyncGenerator[Sequence[Chunk | Delta], None]:
         stream = framed.fetch_chunks(
             self._connection,

@@ -71,7 +71,7 @@ from aeorsync.wire.blobs import (
     ConfigReply,
 )
 from aeorsync.wire.deleted import TrashReply, TrashRequest
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import (
@@ -671,7 +671,7 @@ class PrivateServer:
         await self._calls.send_chunks(chunks, volatile=volatile, coming=coming)
 
     def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
         """Yield complete pieces, never deltas."""
         del bases

@@ -38,7 +38,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
@@ -226,7 +226,7 @@ class _GroupDownload:
 
     def _find_missing(
         self, *, needs_data: bool
-    ) -> "tuple[MissingChunks, Bases, FileHashes | None]":
+    ) -> "tuple[MissingChunks, DeltaBases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
@@ -238,7 +238,7 @@ class _GroupDownload:
         return found, bases, hashes
 
     async def _fetch(
-        self, wanted: Mapping[bytes, int], bases: Bases, hashes: FileHashes | None, *, is_own: bool
+        self, wanted: Mapping[bytes, int], bases: DeltaBases, hashes: FileHashes | None, *, is_own: bool
     ) -> None:
         singles: dict[bytes | None, list[Content]] = {}
         for content in self.contents:

@@ -45,7 +45,7 @@ from aeorsync.folder.model.steps import Download
 from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk import durable
-from aeorsync.wire.deltas import Bases
+from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB, MIB
 
@@ -111,7 +111,7 @@ class _ChunkedDownload:
         self._folders = OpenDirectories(context.root)
         self._ids = split_chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
-        self._bases: Bases = {}
+        self._bases: DeltaBases = {}
         self._partial_file: _PartialFile | None = None
         self._pieces_started = self._pieces_written = self._next_chunk_index = 0
         self._is_broken = False

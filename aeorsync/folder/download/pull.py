@@ -51,7 +51,7 @@ from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
-from aeorsync.wire.deltas import Bases
+from aeorsync.wire.deltas import DeltaBases
 
 MAX_BATCH_FILES: Final = 1000
 
@@ -322,7 +322,7 @@ class _Pull:
                 fitting.append(step)
         return fitting
 
-    def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
+    def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, DeltaBases]:
         found: ChunkLocations = {}
         for step in batch:
             if step.synced is not None or step.remote.size >= MIN_LOCAL_COPY_SIZE:

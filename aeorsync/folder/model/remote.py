@@ -29,7 +29,7 @@ from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.deleted import TrashReply, TrashRequest
-from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
@@ -101,7 +101,7 @@ class Server(Protocol):
         """Return the reply of an earlier commit by its name."""
 
     def chunks(
-        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
         """Yield chunks, omitting those that the server cannot provide.
 

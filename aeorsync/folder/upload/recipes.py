@@ -16,7 +16,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
-from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Bases, Delta
+from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, DeltaBases, Delta
 from aeorsync.wire.framing import Chunk
 
 MIN_DELTA_CHUNK_SIZE: Final = 16 * 1024
@@ -79,7 +79,7 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
     return names
 
 
-def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
+def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> DeltaBases:
     found: dict[bytes, tuple[bytes, ...]] = {}
     for upload in uploads if wanted else ():
         if upload.content is not None and upload.synced is not None:
@@ -90,7 +90,7 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
 
 
 def _encode_recipes(
-    chunks: Iterable[Chunk], bases: Bases, signatures: Mapping[bytes, bytes]
+    chunks: Iterable[Chunk], bases: DeltaBases, signatures: Mapping[bytes, bytes]
 ) -> list[Delta]:
     """Return recipes for those chunks that then take at most half the bytes. Blocking."""
     recipes: list[Delta] = []

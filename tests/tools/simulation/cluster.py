@@ -28,7 +28,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.deltas import Bases
+from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Kind, encode, parse_chunk
 from aeorsync.wire.sync import pack
 from tests.api.readers import read_frames
@@ -80,7 +80,7 @@ class Wire:
         ids: Sequence[bytes],
         take: ChunkReceiver,
         manner: None = None,
-        bases: Bases | None = None,
+        bases: DeltaBases | None = None,
     ) -> set[bytes]:
         del manner, bases
         held = self._server.stored_chunks(list(ids))

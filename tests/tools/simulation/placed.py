@@ -52,7 +52,7 @@ from aeorsync.storage.snapshots.snapshots import kept_trees
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, is_sound
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.deltas import Bases
+from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.holding import HoldingReply, HoldingRequest
 from tests.tools.simulation.acts import commit, step
 from tests.tools.simulation.departing import DEPARTING, end_leaving, make_leaving
@@ -158,7 +158,7 @@ class PlacedWire(Wire):
         ids: Sequence[bytes],
         take: ChunkReceiver,
         manner: Any = None,
-        bases: Bases | None = None,
+        bases: DeltaBases | None = None,
     ) -> set[bytes]:
         if manner is None and self._to.placement.is_limited:
             await self._to.source.fetch_chunks(ids)
