@@ -4,7 +4,7 @@ from typing import Final
 
 from aeorsync.wire.limits import KIB
 
-KINDS: Final = (
+EVENT_KINDS: Final = (
     "server_ready",
     "entries_created",
     "entries_deleted",

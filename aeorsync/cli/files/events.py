@@ -16,7 +16,7 @@ from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.runtime.redact import printable
-from aeorsync.wire.event_kinds import KINDS
+from aeorsync.wire.event_kinds import EVENT_KINDS
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -70,8 +70,8 @@ def events(
     caller: RequestOptions,
 ) -> None:
     """Follow a server's events live. With --json, print one object per line."""
-    for word in set(kind or ()) - set(KINDS):
-        raise CommandError(f"--kind: {unknown_name_message('event', word, KINDS)}", Exit.USAGE)
+    for word in set(kind or ()) - set(EVENT_KINDS):
+        raise CommandError(f"--kind: {unknown_name_message('event', word, EVENT_KINDS)}", Exit.USAGE)
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)

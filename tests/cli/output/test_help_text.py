@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from aeorsync.cli.files.events import KINDS
+from aeorsync.cli.files.events import EVENT_KINDS
 from aeorsync.cli.main import app
 from tests.cli.test_errors import COMMANDS
 
@@ -31,7 +31,7 @@ def test_an_unknown_event_kind_is_rejected() -> None:
     table = manual[manual.index("| `server_ready`") :].partition("\n\n")[0]
     firsts = (line.split("|")[1] for line in table.splitlines())
     names = {name for first in firsts for name in re.findall(r"`(\w+)`", first)}
-    assert set(KINDS) == names
+    assert set(EVENT_KINDS) == names
     done = CliRunner().invoke(app, ["events", "--kind", "entries_creatd"])
     assert "did you mean 'entries_created'?" in str(done.exception)
 
