@@ -33,7 +33,7 @@ EVENT_KINDS: Final = (
 """All types of events that a node sends."""
 AEORDB_ONLY_KINDS: Final = ("entries_updated", "indexes_changed", "files_shared", "permissions_changed")
 """Event types that AeorDB clients may subscribe to, but that nodes never send."""
-OF_AEORDB_BEGIN: Final = ("users_", "tokens_", "api_keys_")
+AEORDB_ONLY_PREFIXES: Final = ("users_", "tokens_", "api_keys_")
 """The prefixes of further such types."""
 MAX_LISTED: Final = 60 * KIB
 """Maximum size of the list in an event. Line-based readers often fail after 64 KiB."""
