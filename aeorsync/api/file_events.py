@@ -46,7 +46,7 @@ from aeorsync.storage.tree.snapshot_records import (
     read_record,
 )
 from aeorsync.storage.tree.views import View, is_system_key
-from aeorsync.wire.event_kinds import MAX_LISTED
+from aeorsync.wire.event_kinds import MAX_EVENT_LIST_SIZE
 
 PAGE_ROWS = 500
 _MAX_CACHED_PAGES = 64
@@ -358,7 +358,7 @@ def _split_by_size(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
     size = 0
     for item in items:
         own = len(_encode(item.entry or item.version)) + 1
-        if group and size + own > MAX_LISTED:
+        if group and size + own > MAX_EVENT_LIST_SIZE:
             yield group
             group, size = [], 0
         group.append(item)

@@ -35,5 +35,5 @@ AEORDB_ONLY_KINDS: Final = ("entries_updated", "indexes_changed", "files_shared"
 """Event types that AeorDB clients may subscribe to, but that nodes never send."""
 AEORDB_ONLY_PREFIXES: Final = ("users_", "tokens_", "api_keys_")
 """The prefixes of further such types."""
-MAX_LISTED: Final = 60 * KIB
+MAX_EVENT_LIST_SIZE: Final = 60 * KIB
 """Maximum size of the list in an event. Line-based readers often fail after 64 KiB."""
