@@ -76,7 +76,7 @@ class Chunk(NamedTuple):
 
 _KINDS = {kind.value: kind for kind in Kind}
 _CODECS = {codec.value: codec for codec in Codec}
-_LAST = {Kind.END, Kind.ERROR}
+_FINAL_KINDS = {Kind.END, Kind.ERROR}
 _PARTS = 32
 """The number of buffers of an incomplete frame at which they are joined."""
 
@@ -152,7 +152,7 @@ class Decoder:
         while size := self._extract_frame(view, frames, at):
             at += size
         if at < len(view):
-            if self._last in _LAST:
+            if self._last in _FINAL_KINDS:
                 raise BadRequestError("Bytes follow the last frame.")
             self._buffer_part(view[at:])
         return frames
