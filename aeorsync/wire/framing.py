@@ -77,7 +77,7 @@ class Chunk(NamedTuple):
 _KINDS = {kind.value: kind for kind in Kind}
 _CODECS = {codec.value: codec for codec in Codec}
 _FINAL_KINDS = {Kind.END, Kind.ERROR}
-_PARTS = 32
+_MAX_BUFFERED_PARTS = 32
 """The number of buffers of an incomplete frame at which they are joined."""
 
 
@@ -166,7 +166,7 @@ class Decoder:
         """Buffer a part of an incomplete frame."""
         self._incomplete.append(part)
         self._size += len(part)
-        if len(self._incomplete) >= _PARTS:
+        if len(self._incomplete) >= _MAX_BUFFERED_PARTS:
             # Otherwise a frame that arrives byte by byte would take many times its size.
             first, *rest = self._incomplete
             whole = first if isinstance(first, bytearray) else bytearray(first)
