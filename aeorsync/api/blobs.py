@@ -84,7 +84,7 @@ from aeorsync.wire.blobs import (
 )
 from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, RecipesReply, encode_parts, parse_recipe
 from aeorsync.wire.framing import Kind
-from aeorsync.wire.headers import COMING
+from aeorsync.wire.headers import REMAINING_BYTES_HEADER
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.sync import pack as pack_map
@@ -218,7 +218,7 @@ def _store_chunk(call: Call, chunk: StoredChunk) -> Taken:
         FRAMES_CONTENT_TYPE,
         Parameter("volatile", {"type": "boolean"}, "Respond before the chunks are durable."),
         Parameter("after", {"type": "string"}, "Ignored. Older clients send it."),
-        Parameter(COMING, {"type": "integer"}, "Bytes that are about to be sent.", "header"),
+        Parameter(REMAINING_BYTES_HEADER, {"type": "integer"}, "Bytes that are about to be sent.", "header"),
     ),
     takes_bytes=True,
 )
@@ -226,7 +226,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     """Upload multiple chunks."""
     permissions.require_writer(call)
     query = Query.from_call(call)
-    announced = call.request.headers.get(COMING, "")
+    announced = call.request.headers.get(REMAINING_BYTES_HEADER, "")
     if announced.isdecimal() and len(announced) <= _MAX_SIZE_DIGITS:
         await bridge.run(call.node.repository.store.disk_space.require, int(announced))
     # Another process may get the request that commits them.

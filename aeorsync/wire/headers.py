@@ -26,7 +26,7 @@ from aeorsync.wire.limits import MAX_ETAGS, MAX_HEADER
 
 MTIME = "X-AeorSync-Mtime"
 MODE = "X-AeorSync-Mode"
-COMING = "X-AeorSync-Coming"
+REMAINING_BYTES_HEADER = "X-AeorSync-Coming"
 CONFIRMED = "X-AeorSync-Confirmed"
 """``true`` if a user has confirmed a deletion. This is a header so that older nodes ignore it."""
 FROM_HEADER = "X-AeorSync-From"

@@ -26,7 +26,7 @@ from aeorsync.errors import DeniedError
 from aeorsync.wire.headers import (
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
-    COMING,
+    REMAINING_BYTES_HEADER,
     CONFIRMED,
     CONSISTENCY,
     ID_HEADER,
@@ -64,7 +64,7 @@ _ALLOWED_HEADERS: Final = (
     "X-AeorSync-Content-Hash",
     "X-AeorSync-Mode",
     "X-AeorSync-Mtime",
-    COMING,
+    REMAINING_BYTES_HEADER,
     CONFIRMED,
     PULSE,
     REPEAT_HEADER,

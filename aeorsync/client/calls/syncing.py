@@ -43,7 +43,7 @@ from aeorsync.wire import blobs, framing
 from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
 from aeorsync.wire.deltas import DeltaBases, Delta, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
-from aeorsync.wire.headers import COMING, ID_HEADER
+from aeorsync.wire.headers import REMAINING_BYTES_HEADER, ID_HEADER
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
@@ -252,7 +252,7 @@ class SyncCalls(BaseCalls):
         for batch in split_into_batches(chunks):
             request = self._framed_request(path, EMPTY_HEADER_FRAME, *frames(batch))
             if coming:
-                fields = {**request.headers, COMING: str(coming)}
+                fields = {**request.headers, REMAINING_BYTES_HEADER: str(coming)}
                 request, coming = msgspec.structs.replace(request, headers=fields), 0
             await self._send(request, LONG_TIMEOUT_S)
 
