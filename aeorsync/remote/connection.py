@@ -44,7 +44,7 @@ from aeorsync.wire.headers import (
     CERTIFICATE_HEADER,
     FROM_HEADER,
     ID_HEADER,
-    LOOK_HEADER,
+    COMPARE_ONLY_HEADER,
     REPEAT_HEADER,
     RUN_HEADER,
 )
@@ -122,7 +122,7 @@ class Connection:
 
     def look_only(self) -> None:
         """Mark all further requests as compare-only, so this node accepts no changes."""
-        self._client.headers[LOOK_HEADER] = "1"
+        self._client.headers[COMPARE_ONLY_HEADER] = "1"
 
     async def close(self) -> None:
         """Close all connections."""

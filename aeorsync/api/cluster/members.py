@@ -30,7 +30,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.records.members import Members, Membership
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.records.roles import PLAIN, Role
-from aeorsync.wire.headers import LOOK_HEADER
+from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 
 routes = Routes()
 
@@ -139,7 +139,7 @@ async def admit_caller(call: Call) -> None:
 def note_pull(call: Call) -> None:
     """Record that the calling node pulls from this one, so that nothing has to be pushed to it."""
     node_id = caller_node_id(call.request.scope)
-    if call.caller.is_peer and node_id is not None and LOOK_HEADER not in call.request.headers:
+    if call.caller.is_peer and node_id is not None and COMPARE_ONLY_HEADER not in call.request.headers:
         call.node.member.links.note_pull(node_id)
 
 
@@ -155,7 +155,7 @@ async def require_not_away(call: Call) -> None:
 
     Requests from a node that only compares trees are still served.
     """
-    if LOOK_HEADER in call.request.headers:
+    if COMPARE_ONLY_HEADER in call.request.headers:
         return
     member = call.node.member
     node_id = caller_node_id(call.request.scope) if call.caller.is_peer else None

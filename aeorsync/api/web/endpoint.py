@@ -42,7 +42,7 @@ from aeorsync.wire.headers import (
     CONSISTENCY,
     FROM_HEADER,
     ID_HEADER,
-    LOOK_HEADER,
+    COMPARE_ONLY_HEADER,
     READ,
     RUN_HEADER,
 )
@@ -205,7 +205,7 @@ _COMMON_HEADERS = frozenset(
         b"host",
         *(
             name.lower().encode()
-            for name in (AT_HEADER, CERTIFICATE_HEADER, FROM_HEADER, LOOK_HEADER, RUN_HEADER)
+            for name in (AT_HEADER, CERTIFICATE_HEADER, FROM_HEADER, COMPARE_ONLY_HEADER, RUN_HEADER)
         ),
     }
 )

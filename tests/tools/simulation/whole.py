@@ -22,7 +22,7 @@ from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
-from aeorsync.wire.headers import LOOK_HEADER
+from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 from aeorsync.wire.peers import PeerTerms
 from tests.tools.simulation.acts import step
 from tests.tools.simulation.checking import check
@@ -182,7 +182,7 @@ class Whole(Small):
         path, live = scope["path"], self.lives.get(asker)
         if path not in _DATA or live is None or live.member is None:
             return
-        if path in _COMPARING and LOOK_HEADER.lower().encode() in dict(scope["headers"]):
+        if path in _COMPARING and COMPARE_ONLY_HEADER.lower().encode() in dict(scope["headers"]):
             return  # who was away or alone for long looks before anything moves
         for peer in live.member.peers():
             if peer.address == address(server):
