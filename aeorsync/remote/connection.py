@@ -40,7 +40,7 @@ from aeorsync.remote.trust import MemberTrust, system_trust, tls_error
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Decompressor
 from aeorsync.wire.headers import (
-    AT_HEADER,
+    CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
     FROM_HEADER,
     ID_HEADER,
@@ -106,12 +106,12 @@ class Connection:
         """Identify the calling node in all further requests.
 
         For ``run``, see `cluster.members.roster.DuplicateNodes`. For ``at``, see
-        `wire.headers.AT_HEADER`. ``certificate`` is the serial number of the node's certificate,
+        `wire.headers.CALLER_URL_HEADER`. ``certificate`` is the serial number of the node's certificate,
         if it has one.
         """
         fields = {FROM_HEADER: str(node_id), RUN_HEADER: f"{run:x}"}
         if at is not None:
-            fields[AT_HEADER] = at
+            fields[CALLER_URL_HEADER] = at
         if certificate is not None:
             fields[CERTIFICATE_HEADER] = format_serial(certificate)
         self._client.headers.update(fields)

@@ -39,7 +39,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.brief import BriefClock
-from aeorsync.wire.headers import AT_HEADER
+from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import (
     ClockReply,
     ClockRequest,
@@ -284,7 +284,7 @@ async def wake(call: Call) -> Json[WakeReply]:
 
 def _caller_address(call: Call) -> str | None:
     """Return the base URL at which the calling node can be reached; None if it is not known."""
-    stated, client = call.request.headers.get(AT_HEADER), call.request.client
+    stated, client = call.request.headers.get(CALLER_URL_HEADER), call.request.client
     if not stated:
         return None
     try:

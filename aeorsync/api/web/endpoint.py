@@ -37,7 +37,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import (
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
-    AT_HEADER,
+    CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
     CONSISTENCY,
     FROM_HEADER,
@@ -205,7 +205,7 @@ _COMMON_HEADERS = frozenset(
         b"host",
         *(
             name.lower().encode()
-            for name in (AT_HEADER, CERTIFICATE_HEADER, FROM_HEADER, COMPARE_ONLY_HEADER, RUN_HEADER)
+            for name in (CALLER_URL_HEADER, CERTIFICATE_HEADER, FROM_HEADER, COMPARE_ONLY_HEADER, RUN_HEADER)
         ),
     }
 )

@@ -389,7 +389,7 @@ class PeerDiscovery:
     """Finds the new addresses of nodes that moved. Belongs to one event loop.
 
     The first candidates are the address that the node sent when it last connected
-    (`wire.headers.AT_HEADER`), the addresses that it publishes to all members
+    (`wire.headers.CALLER_URL_HEADER`), the addresses that it publishes to all members
     (`storage.records.node_facts`), and its previous addresses (`LinkRecord.others`). Next come the
     addresses at which active peers reach it, and those that other nodes have vacated, because
     addresses get swapped and reused.

@@ -87,7 +87,7 @@ class Roster:
     def introduce(self, remote: PeerClient, at: str | None) -> PeerClient:
         """Make all requests of ``remote`` identify this node, and return ``remote``.
 
-        For ``at``, see `wire.headers.AT_HEADER`.
+        For ``at``, see `wire.headers.CALLER_URL_HEADER`.
         """
         shown = self.revocations.shown(self.node_id)
         return remote.introduce(self.node_id, self._repository.epoch, at, shown)

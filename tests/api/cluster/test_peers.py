@@ -24,7 +24,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.errors import NotFoundError
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.headers import AT_HEADER
+from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import PeerTerms
 from tests.api.conftest import KEY, Browser, NoMember, Start, client_of
 from tests.support.repositories import put
@@ -240,7 +240,7 @@ def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
         ("nonsense", None),
         ("http://user@b.example", None),
     ):
-        fields = {AT_HEADER: said}
+        fields = {CALLER_URL_HEADER: said}
         call.json("POST", "/sync/wake", json={"node_id": 9}, token=token, headers=fields)
         assert member.addresses[-1] == heard, said
 
