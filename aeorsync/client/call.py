@@ -8,7 +8,7 @@ retried only if the server reported that it did nothing.
     error                            retried
     -----                            -------
     UnavailableError                 if the request is safe to retry, as every request is when the
-                                     server deduplicates them (`wire.headers.ID_HEADER`)
+                                     server deduplicates them (`wire.headers.REQUEST_ID_HEADER`)
     SilentError                      like UnavailableError, but the time without a response counts
                                      toward the retry timeout
     StaleError, RateLimitedError     always, because nothing was done

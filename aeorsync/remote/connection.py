@@ -43,7 +43,7 @@ from aeorsync.wire.headers import (
     CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
     FROM_HEADER,
-    ID_HEADER,
+    REQUEST_ID_HEADER,
     COMPARE_ONLY_HEADER,
     REPEAT_HEADER,
     RUN_HEADER,
@@ -248,7 +248,7 @@ class Connection:
             # Most likely the peer closed an idle connection at the moment it was taken from the
             # pool.
             request = self._build_request(original, headers)
-            if ID_HEADER in request.headers:
+            if REQUEST_ID_HEADER in request.headers:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)
 

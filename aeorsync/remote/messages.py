@@ -43,7 +43,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import randomness
 from aeorsync.runtime.redact import redact
-from aeorsync.wire.headers import ID_HEADER, REPEAT_HEADER
+from aeorsync.wire.headers import REQUEST_ID_HEADER, REPEAT_HEADER
 
 CONNECT_TIMEOUT_S: Final = 10.0
 IDLE_TIMEOUT_S: Final = 30.0
@@ -113,12 +113,12 @@ class Request(msgspec.Struct, frozen=True):
 
 def request_id_header() -> dict[str, str]:
     """Return a header with a new request ID, which makes a write safe to retry."""
-    return {ID_HEADER: f'"{randomness.token_hex(16)}"'}
+    return {REQUEST_ID_HEADER: f'"{randomness.token_hex(16)}"'}
 
 
 def mark_as_retry(request: Request) -> Request:
     """Return the request marked as a retry, if it has a request ID."""
-    if ID_HEADER not in request.headers:
+    if REQUEST_ID_HEADER not in request.headers:
         return request
     headers = {**request.headers, REPEAT_HEADER: "true"}
     return msgspec.structs.replace(request, headers=headers)

@@ -41,7 +41,7 @@ from aeorsync.wire.headers import (
     CERTIFICATE_HEADER,
     CONSISTENCY,
     FROM_HEADER,
-    ID_HEADER,
+    REQUEST_ID_HEADER,
     COMPARE_ONLY_HEADER,
     READ,
     RUN_HEADER,
@@ -334,7 +334,7 @@ def _response_types(returned: object) -> object:
 
 FORK = Parameter("fork", {"type": "string"}, "Name or id of the fork to read or write.")
 IDEMPOTENCY_KEY = Parameter(
-    ID_HEADER,
+    REQUEST_ID_HEADER,
     {"type": "string", "maxLength": 255},
     "Idempotency key, ideally a random UUID. A retry with the same key receives the original "
     "response.",

@@ -29,7 +29,7 @@ from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
-from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, ID_HEADER, REPEAT_HEADER
+from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, REQUEST_ID_HEADER, REPEAT_HEADER
 
 T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
@@ -66,7 +66,7 @@ class IdempotentRequest:
         self._is_stored = False
         self._is_retry = REPEAT_HEADER.lower().encode() in fields
         self._hasher = blake3(scope["method"].encode())
-        header_value = fields.get(ID_HEADER.lower().encode())
+        header_value = fields.get(REQUEST_ID_HEADER.lower().encode())
         if header_value is not None:
             self.set_key(_read_idempotency_key(header_value))
             digested = {"Content-Type", *header_names} - _WAIT_HEADERS
@@ -112,7 +112,7 @@ class IdempotentRequest:
             return
         if first.request_digest not in (digest, b""):
             raise ReusedIdError(
-                f"the {ID_HEADER} of this request was already used for a different request; "
+                f"the {REQUEST_ID_HEADER} of this request was already used for a different request; "
                 "nothing was changed: use a new key for each request"
             )
         raise AlreadyExecutedError(to_http_response(first), address)
@@ -197,6 +197,6 @@ def _read_idempotency_key(header_value: bytes) -> str:
         text = text[1:-1]
     if not (0 < len(text) <= MAX_KEY_LEN and text.isascii() and text.isprintable()):
         raise BadRequestError(
-            f"{ID_HEADER} must be 1 to {MAX_KEY_LEN} printable ASCII characters, ideally a random UUID"
+            f"{REQUEST_ID_HEADER} must be 1 to {MAX_KEY_LEN} printable ASCII characters, ideally a random UUID"
         )
     return text

@@ -43,7 +43,7 @@ from aeorsync.wire import blobs, framing
 from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
 from aeorsync.wire.deltas import DeltaBases, Delta, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
-from aeorsync.wire.headers import REMAINING_BYTES_HEADER, ID_HEADER
+from aeorsync.wire.headers import REMAINING_BYTES_HEADER, REQUEST_ID_HEADER
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
@@ -357,7 +357,7 @@ class SyncCalls(BaseCalls):
                 "/blobs/commit", header, *frames(chunks), may_repeat=False
             )
         else:
-            named = {ID_HEADER: request.op}
+            named = {REQUEST_ID_HEADER: request.op}
             outgoing = Call(
                 method="POST",
                 path="/blobs/commit",
