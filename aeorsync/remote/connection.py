@@ -45,7 +45,7 @@ from aeorsync.wire.headers import (
     FROM_HEADER,
     REQUEST_ID_HEADER,
     COMPARE_ONLY_HEADER,
-    REPEAT_HEADER,
+    RETRY_HEADER,
     RUN_HEADER,
 )
 from aeorsync.wire.limits import MAX_ERROR_BODY, MAX_JSON
@@ -249,7 +249,7 @@ class Connection:
             # pool.
             request = self._build_request(original, headers)
             if REQUEST_ID_HEADER in request.headers:
-                request.headers[REPEAT_HEADER] = "true"
+                request.headers[RETRY_HEADER] = "true"
             return await self._client.send(request, stream=True)
 
     def _get_token(self, mint: TokenFactory) -> str:
@@ -275,7 +275,7 @@ class Connection:
         # A body that is not JSON comes from a proxy or another server, not from a node.
         by = "" if body.startswith(b"{") else self._via_proxy
         error = error_from_response(self.address + by, status, wait, bytes(body), location)
-        error.is_doubtful = REPEAT_HEADER in response.request.headers
+        error.is_doubtful = RETRY_HEADER in response.request.headers
         return error
 
     async def _translate_stream_errors(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

@@ -43,7 +43,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import randomness
 from aeorsync.runtime.redact import redact
-from aeorsync.wire.headers import REQUEST_ID_HEADER, REPEAT_HEADER
+from aeorsync.wire.headers import REQUEST_ID_HEADER, RETRY_HEADER
 
 CONNECT_TIMEOUT_S: Final = 10.0
 IDLE_TIMEOUT_S: Final = 30.0
@@ -120,7 +120,7 @@ def mark_as_retry(request: Request) -> Request:
     """Return the request marked as a retry, if it has a request ID."""
     if REQUEST_ID_HEADER not in request.headers:
         return request
-    headers = {**request.headers, REPEAT_HEADER: "true"}
+    headers = {**request.headers, RETRY_HEADER: "true"}
     return msgspec.structs.replace(request, headers=headers)
 
 

@@ -32,7 +32,7 @@ from aeorsync.wire.headers import (
     REQUEST_ID_HEADER,
     PULSE,
     READ,
-    REPEAT_HEADER,
+    RETRY_HEADER,
 )
 
 METHODS: Final = (
@@ -67,7 +67,7 @@ _ALLOWED_HEADERS: Final = (
     REMAINING_BYTES_HEADER,
     CONFIRMED,
     PULSE,
-    REPEAT_HEADER,
+    RETRY_HEADER,
 )
 _EXPOSED_HEADERS: Final = (
     "Accept-Ranges",

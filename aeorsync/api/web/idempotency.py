@@ -29,7 +29,7 @@ from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
-from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, REQUEST_ID_HEADER, REPEAT_HEADER
+from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, REQUEST_ID_HEADER, RETRY_HEADER
 
 T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
@@ -64,7 +64,7 @@ class IdempotentRequest:
         self._key = ResponseKey(b"", b"")
         self._digest = b""
         self._is_stored = False
-        self._is_retry = REPEAT_HEADER.lower().encode() in fields
+        self._is_retry = RETRY_HEADER.lower().encode() in fields
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(REQUEST_ID_HEADER.lower().encode())
         if header_value is not None:

@@ -12,7 +12,7 @@ from aeorsync.api.web import endpoint
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.wire.headers import REPEAT_HEADER
+from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.asking import problem, put
 from tests.api.conflicted import conflict, conflicts
 from tests.api.conftest import EACH_STORE, Browser
@@ -280,6 +280,6 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
     else:
         call.here.node.member.write_refusal = AsyncMock(return_value="it takes nothing")
     assert again(call, "PUT", "/files/a", content=body).content == first.content
-    for headers in ({}, {REPEAT_HEADER: "true"}):
+    for headers in ({}, {RETRY_HEADER: "true"}):
         other = again(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
         assert other.status_code == (507 if trouble == "full" else 403)
