@@ -89,7 +89,7 @@ from aeorsync.wire.blobs import (
 )
 from aeorsync.wire.framing import Frame
 from aeorsync.wire.framing import Kind as FrameKind
-from aeorsync.wire.headers import SAID_HEADER, parse_closed
+from aeorsync.wire.headers import REQUEST_DIGEST_HEADER, parse_closed
 from aeorsync.wire.sync import FRAMES_TYPE
 
 _PARSED_HEADER_FACTOR = 4
@@ -168,7 +168,7 @@ async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     "/sync/commits/{owner}/{op}",
     errors=(NotFoundError,),
     tells=(
-        Parameter(SAID_HEADER, {"type": "string"}, "Digest of the original request.", "header"),
+        Parameter(REQUEST_DIGEST_HEADER, {"type": "string"}, "Digest of the original request.", "header"),
     ),
 )
 async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Response:
@@ -180,7 +180,7 @@ async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Respon
     if stored is None:
         raise NotFoundError("no commit of that name is remembered here")
     response = to_http_response(stored)
-    response.headers[SAID_HEADER] = stored.request_digest.hex()
+    response.headers[REQUEST_DIGEST_HEADER] = stored.request_digest.hex()
     return response
 
 

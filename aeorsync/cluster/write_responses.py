@@ -18,7 +18,7 @@ from aeorsync.core.stored_responses import Answer
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.remote.messages import Request
 from aeorsync.remote.peer import PeerClient
-from aeorsync.wire.headers import SAID_HEADER
+from aeorsync.wire.headers import REQUEST_DIGEST_HEADER
 from aeorsync.wire.limits import MAX_BLOBS_JSON
 
 _DEADLINE_S: Final = 3.0
@@ -53,7 +53,7 @@ async def _read_response(remote: PeerClient, request: Request) -> Answer:
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as answer:
         fields = {name: answer.headers[name] for name in _COPIED_HEADERS if name in answer.headers}
-        digest = answer.headers.get(SAID_HEADER, "")
+        digest = answer.headers.get(REQUEST_DIGEST_HEADER, "")
         async for piece in answer.pieces:
             body += piece
             if len(body) > MAX_BLOBS_JSON:
