@@ -50,7 +50,7 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
-from aeorsync.wire.headers import CONSISTENCY, READ
+from aeorsync.wire.headers import CONSISTENCY_HEADER, READ
 from aeorsync.wire.limits import MIB
 
 T = TypeVar("T")
@@ -128,7 +128,7 @@ def consistency_headers(consistency: str | int | None, read: str | None = None) 
     Raises:
         BadRequestError: The consistency level is invalid.
     """
-    fields = {} if consistency is None else {CONSISTENCY: str(parse_level(str(consistency)))}
+    fields = {} if consistency is None else {CONSISTENCY_HEADER: str(parse_level(str(consistency)))}
     return fields if read is None else {**fields, READ: read}
 
 
@@ -141,7 +141,7 @@ def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
     if consistency is None:
         return {}
     fields = consistency_headers(consistency)
-    return {**fields, READ: "local" if fields[CONSISTENCY] == "eventual" else "quorum"}
+    return {**fields, READ: "local" if fields[CONSISTENCY_HEADER] == "eventual" else "quorum"}
 
 
 def connect(url: str, key: str | None, authorities: Path | None) -> Connection:

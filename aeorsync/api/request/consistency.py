@@ -21,7 +21,7 @@ from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY, READ
+from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER, READ
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
@@ -122,7 +122,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
 
 
 def _requested_level(call: Call) -> Level | None:
-    text = call.request.headers.get(CONSISTENCY)
+    text = call.request.headers.get(CONSISTENCY_HEADER)
     if text is None and b"consistency=" in call.request.scope["query_string"]:
         text = Query.from_call(call).text("consistency")
     return None if text is None else parse_level(text)

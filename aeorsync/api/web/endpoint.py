@@ -39,7 +39,7 @@ from aeorsync.wire.headers import (
     ACKNOWLEDGED_BY,
     CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
-    CONSISTENCY,
+    CONSISTENCY_HEADER,
     FROM_HEADER,
     REQUEST_ID_HEADER,
     COMPARE_ONLY_HEADER,
@@ -350,12 +350,12 @@ _ACK_TIMEOUT_PARAMETER: Final = Parameter(
 )
 WRITE_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
-        CONSISTENCY,
+        CONSISTENCY_HEADER,
         {"type": "string"},
         f"The nodes that must store the change before the response is sent: {_LEVELS_TEXT}.",
         "header",
     ),
-    Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY}`."),
+    Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY_HEADER}`."),
     _ACK_TIMEOUT_PARAMETER,
 )
 """Parameters of each endpoint that changes replicated data; see `api.request.consistency`."""

@@ -29,11 +29,11 @@ from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
-from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, REQUEST_ID_HEADER, RETRY_HEADER
+from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY_HEADER, REQUEST_ID_HEADER, RETRY_HEADER
 
 T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
-_WAIT_HEADERS: Final = {CONSISTENCY, ACK_TIMEOUT}
+_WAIT_HEADERS: Final = {CONSISTENCY_HEADER, ACK_TIMEOUT}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
 _IGNORED_PARAMETERS: Final = (b"token=", b"consistency=")
 
