@@ -50,7 +50,7 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
-from aeorsync.wire.headers import CONSISTENCY_HEADER, READ
+from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
 from aeorsync.wire.limits import MIB
 
 T = TypeVar("T")
@@ -129,7 +129,7 @@ def consistency_headers(consistency: str | int | None, read: str | None = None) 
         BadRequestError: The consistency level is invalid.
     """
     fields = {} if consistency is None else {CONSISTENCY_HEADER: str(parse_level(str(consistency)))}
-    return fields if read is None else {**fields, READ: read}
+    return fields if read is None else {**fields, READ_CONSISTENCY_HEADER: read}
 
 
 def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
@@ -141,7 +141,7 @@ def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
     if consistency is None:
         return {}
     fields = consistency_headers(consistency)
-    return {**fields, READ: "local" if fields[CONSISTENCY_HEADER] == "eventual" else "quorum"}
+    return {**fields, READ_CONSISTENCY_HEADER: "local" if fields[CONSISTENCY_HEADER] == "eventual" else "quorum"}
 
 
 def connect(url: str, key: str | None, authorities: Path | None) -> Connection:

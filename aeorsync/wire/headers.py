@@ -51,7 +51,7 @@ ACK_TIMEOUT = "X-Ack-Timeout"
 """Seconds that a client waits for other nodes."""
 ACKNOWLEDGED_BY = "X-Acknowledged-By"
 """Ids of the nodes that have a change, in the response to a request with a consistency level."""
-READ = "X-Read"
+READ_CONSISTENCY_HEADER = "X-Read"
 """``local``, or ``quorum`` to pull from a majority of the nodes before reading."""
 PULSE = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty

@@ -21,7 +21,7 @@ from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER, READ
+from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
@@ -99,12 +99,12 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
     data. That step must come last, because the read may have seen recent local writes that other
     nodes do not have yet.
     """
-    read_level = call.request.headers.get(READ, "local").strip().lower()
+    read_level = call.request.headers.get(READ_CONSISTENCY_HEADER, "local").strip().lower()
     if read_level == "local":
         yield
         return
     if read_level != "quorum":
-        raise BadRequestError(f"{READ} is local or quorum, not {read_level[:40]!r}")
+        raise BadRequestError(f"{READ_CONSISTENCY_HEADER} is local or quorum, not {read_level[:40]!r}")
     guarantees = call.node.member.guarantees
     path = None
     with suppress(AeorError):

@@ -31,7 +31,7 @@ from aeorsync.wire.headers import (
     CONSISTENCY_HEADER,
     REQUEST_ID_HEADER,
     PULSE,
-    READ,
+    READ_CONSISTENCY_HEADER,
     RETRY_HEADER,
 )
 
@@ -56,7 +56,7 @@ _ALLOWED_HEADERS: Final = (
     "X-Request-Id",
     CONSISTENCY_HEADER,
     ACK_TIMEOUT,
-    READ,
+    READ_CONSISTENCY_HEADER,
     "Content-Digest",
     "Content-MD5",
     "Repr-Digest",

@@ -43,7 +43,7 @@ from aeorsync.wire.headers import (
     FROM_HEADER,
     REQUEST_ID_HEADER,
     COMPARE_ONLY_HEADER,
-    READ,
+    READ_CONSISTENCY_HEADER,
     RUN_HEADER,
 )
 
@@ -361,7 +361,7 @@ WRITE_CONSISTENCY_PARAMETERS: Final = (
 """Parameters of each endpoint that changes replicated data; see `api.request.consistency`."""
 READ_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
-        READ,
+        READ_CONSISTENCY_HEADER,
         {"type": "string", "enum": ["local", "quorum"]},
         "With `quorum`, the node catches up with a majority of the nodes before it reads.",
         "header",
