@@ -17,7 +17,7 @@ and the request must not be sent twice. The rules are:
 
 A server must send some data immediately when a request arrives on a reused connection. For a
 request with a body, that is ``100 Continue``, if the server is known to send it. Streams with the
-`PULSE` header send a heartbeat every few seconds.
+`HEARTBEAT_HEADER` header send a heartbeat every few seconds.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ import httpx
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.wire.headers import PULSE, read_pulse
+from aeorsync.wire.headers import HEARTBEAT_HEADER, read_pulse
 
 _CHECK_INTERVAL_S: Final = 2.0
 """Maximum seconds between checks of the connections in use."""
@@ -44,7 +44,7 @@ _UNRESPONSIVE_S: Final = 5.0
 """Seconds after a failed probe during which requests use a shorter timeout."""
 _MIN_STREAM_IDLE_S: Final = 4.0
 """Minimum idle timeout of a stream, regardless of its heartbeat interval."""
-_HEARTBEAT_HEADER: Final = PULSE.lower().encode()
+_HEARTBEAT_HEADER: Final = HEARTBEAT_HEADER.lower().encode()
 
 
 class LivenessTimeouts(NamedTuple):

@@ -12,10 +12,10 @@ import re
 from typing import Final, NamedTuple
 
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.headers import PULSE
+from aeorsync.wire.headers import HEARTBEAT_HEADER
 from aeorsync.wire.limits import MIB
 
-EVENT_STREAM_HEADERS: Final = {"Accept": "text/event-stream", PULSE: "2"}
+EVENT_STREAM_HEADERS: Final = {"Accept": "text/event-stream", HEARTBEAT_HEADER: "2"}
 """Request headers for an event stream. They ask for regular heartbeats."""
 MAX_EVENT_SIZE = MIB
 _LINE_END = re.compile(rb"\r\n|\n|\r")

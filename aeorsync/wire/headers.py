@@ -53,7 +53,7 @@ ACKNOWLEDGED_BY = "X-Acknowledged-By"
 """Ids of the nodes that have a change, in the response to a request with a consistency level."""
 READ_CONSISTENCY_HEADER = "X-Read"
 """``local``, or ``quorum`` to pull from a majority of the nodes before reading."""
-PULSE = "X-AeorSync-Pulse"
+HEARTBEAT_HEADER = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty
 comment. A client requests it by sending this header; see `read_pulse`."""
 MAX_PULSE_S = 60
@@ -78,7 +78,7 @@ _HEADER_SAFE = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}"
 
 
 def read_pulse(text: str) -> int:
-    """Return the seconds in a `PULSE` header, or 0 if its value is not a number."""
+    """Return the seconds in a `HEARTBEAT_HEADER` header, or 0 if its value is not a number."""
     return min(int(text), MAX_PULSE_S) if _SECONDS.match(text) else 0
 
 

@@ -29,7 +29,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.wire.headers import PULSE
+from aeorsync.wire.headers import HEARTBEAT_HEADER
 from tests.api.conftest import Browser, Running, Start, browsing
 from tests.api.streams import Event, Served, Stream, served
 from tests.support.clock import FakeClock
@@ -555,7 +555,7 @@ async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, pat
     await until(lambda: well.call_count >= 6 and stuck.call_count >= 3 and other.call_count >= 2)
     assert (stuck.call_count, other.call_count) == (3, 2)  # headers, first event, one heartbeat
     heads = [httpx.Headers(send.call_args_list[0].args[0]["headers"]) for send in (well, other)]
-    assert [head.get(PULSE) for head in heads] == ["0.02", None]
+    assert [head.get(HEARTBEAT_HEADER) for head in heads] == ["0.02", None]
     for stream in streams:
         stream.cancel()
     await asyncio.wait(streams)

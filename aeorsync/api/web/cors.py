@@ -30,7 +30,7 @@ from aeorsync.wire.headers import (
     CONFIRMED,
     CONSISTENCY_HEADER,
     REQUEST_ID_HEADER,
-    PULSE,
+    HEARTBEAT_HEADER,
     READ_CONSISTENCY_HEADER,
     RETRY_HEADER,
 )
@@ -66,7 +66,7 @@ _ALLOWED_HEADERS: Final = (
     "X-AeorSync-Mtime",
     REMAINING_BYTES_HEADER,
     CONFIRMED,
-    PULSE,
+    HEARTBEAT_HEADER,
     RETRY_HEADER,
 )
 _EXPOSED_HEADERS: Final = (

@@ -25,7 +25,7 @@ from aeorsync.runtime.concurrency.bus import Batch, Listener
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
-from aeorsync.wire.headers import MAX_PULSE_S, PULSE, read_pulse
+from aeorsync.wire.headers import MAX_PULSE_S, HEARTBEAT_HEADER, read_pulse
 from aeorsync.wire.peers import ClockTold, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0
@@ -40,7 +40,7 @@ KEEPALIVE_COMMENT = b":\n\n"
 STREAM_MEMORY_BYTES = 40 * limits.KIB
 """Memory used by one stream, including its connection, in bytes."""
 KEEPALIVE_HEADER = Parameter(
-    PULSE,
+    HEARTBEAT_HEADER,
     {"type": "integer", "minimum": 1, "maximum": MAX_PULSE_S},
     "Keepalive interval in seconds. At least an empty comment is sent this often.",
     "header",
@@ -56,7 +56,7 @@ class EventStream(EventSourceResponse):
 
     def __init__(self, events: AsyncGenerator[bytes, None], keepalive_s: float = 0) -> None:
         super().__init__(
-            events, headers={PULSE: str(keepalive_s)} if keepalive_s else None, ping=0
+            events, headers={HEARTBEAT_HEADER: str(keepalive_s)} if keepalive_s else None, ping=0
         )
         del self.headers["Connection"]  # the server decides whether the connection stays
 
@@ -89,7 +89,7 @@ def reserve_stream(call: Call) -> None:
 
 def keepalive_interval(call: Call) -> float:
     """Return the keepalive interval that the client requested, in seconds, or 0."""
-    return read_pulse(call.request.headers.get(PULSE, ""))
+    return read_pulse(call.request.headers.get(HEARTBEAT_HEADER, ""))
 
 
 class StreamWatcher:

@@ -4,7 +4,7 @@ These events count as heartbeats of a peer:
 
     event                           next heartbeat is due
     -----                           ---------------------
-    bytes on its event stream       at the stream's announced interval (`wire.headers.PULSE`),
+    bytes on its event stream       at the stream's announced interval (`wire.headers.HEARTBEAT_HEADER`),
                                     or else with the next heartbeat event
     a response, before the stream   after `ANSWER_S`
     a versionless peer's response   after `SILENT_PULLS` sync intervals: it is polled once per
