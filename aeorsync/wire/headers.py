@@ -56,7 +56,7 @@ READ_CONSISTENCY_HEADER = "X-Read"
 HEARTBEAT_HEADER = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty
 comment. A client requests it by sending this header; see `read_pulse`."""
-MAX_PULSE_S = 60
+MAX_HEARTBEAT_S = 60
 
 MAX_NS = 1 << 62
 """Kept for compatibility; `core.versions` defines the valid range of times."""
@@ -79,7 +79,7 @@ _HEADER_SAFE = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}"
 
 def read_pulse(text: str) -> int:
     """Return the seconds in a `HEARTBEAT_HEADER` header, or 0 if its value is not a number."""
-    return min(int(text), MAX_PULSE_S) if _SECONDS.match(text) else 0
+    return min(int(text), MAX_HEARTBEAT_S) if _SECONDS.match(text) else 0
 
 
 class ETag(msgspec.Struct, frozen=True):

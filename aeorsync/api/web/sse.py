@@ -25,7 +25,7 @@ from aeorsync.runtime.concurrency.bus import Batch, Listener
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
-from aeorsync.wire.headers import MAX_PULSE_S, HEARTBEAT_HEADER, read_pulse
+from aeorsync.wire.headers import MAX_HEARTBEAT_S, HEARTBEAT_HEADER, read_pulse
 from aeorsync.wire.peers import ClockTold, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0
@@ -41,7 +41,7 @@ STREAM_MEMORY_BYTES = 40 * limits.KIB
 """Memory used by one stream, including its connection, in bytes."""
 KEEPALIVE_HEADER = Parameter(
     HEARTBEAT_HEADER,
-    {"type": "integer", "minimum": 1, "maximum": MAX_PULSE_S},
+    {"type": "integer", "minimum": 1, "maximum": MAX_HEARTBEAT_S},
     "Keepalive interval in seconds. At least an empty comment is sent this often.",
     "header",
 )
