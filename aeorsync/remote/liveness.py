@@ -31,7 +31,7 @@ import httpx
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.wire.headers import HEARTBEAT_HEADER, read_pulse
+from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
 
 _CHECK_INTERVAL_S: Final = 2.0
 """Maximum seconds between checks of the connections in use."""
@@ -250,7 +250,7 @@ def _heartbeat_interval(line: Http1Connection) -> int:
     """Return the heartbeat interval that a stream announces in seconds, or 0 if none."""
     for name, value in line.fields:
         if name.lower() == _HEARTBEAT_HEADER:
-            return read_pulse(value.decode("latin-1"))
+            return read_heartbeat_interval(value.decode("latin-1"))
     return 0
 
 

@@ -26,7 +26,7 @@ from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept_encoding_header
 from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
-from aeorsync.wire.headers import HEARTBEAT_HEADER, read_pulse
+from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
 from aeorsync.wire.limits import FRAME_COST, MAX_PAGE_BYTES, MIB
 from aeorsync.wire.peers import (
     ClockReply,
@@ -302,7 +302,7 @@ class PeerClient:
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=EVENT_IDLE_TIMEOUT_S)
         async with self.connection.exchange(request) as response:
-            due_s = float(read_pulse(response.headers.get(HEARTBEAT_HEADER, "")) or HEARTBEAT_INTERVAL_S)
+            due_s = float(read_heartbeat_interval(response.headers.get(HEARTBEAT_HEADER, "")) or HEARTBEAT_INTERVAL_S)
             async for piece in response.pieces:
                 on_heartbeat(due_s)
                 for name, data in decoder.feed(piece):

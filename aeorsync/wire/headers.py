@@ -55,7 +55,7 @@ READ_CONSISTENCY_HEADER = "X-Read"
 """``local``, or ``quorum`` to pull from a majority of the nodes before reading."""
 HEARTBEAT_HEADER = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty
-comment. A client requests it by sending this header; see `read_pulse`."""
+comment. A client requests it by sending this header; see `read_heartbeat_interval`."""
 MAX_HEARTBEAT_S = 60
 
 MAX_NS = 1 << 62
@@ -77,7 +77,7 @@ _NOT_PLAIN = re.compile(r"[^ !#-$&-\[\]-~]")
 _HEADER_SAFE = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}"
 
 
-def read_pulse(text: str) -> int:
+def read_heartbeat_interval(text: str) -> int:
     """Return the seconds in a `HEARTBEAT_HEADER` header, or 0 if its value is not a number."""
     return min(int(text), MAX_HEARTBEAT_S) if _SECONDS.match(text) else 0
 

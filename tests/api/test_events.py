@@ -467,7 +467,7 @@ async def test_event_generator_is_closed_when_the_connection_breaks() -> None:
 # Keep-alive heartbeats
 @pytest.fixture
 def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sse, "read_pulse", {"2": 0.02, "": 0}.__getitem__)
+    monkeypatch.setattr(sse, "read_heartbeat_interval", {"2": 0.02, "": 0}.__getitem__)
     monkeypatch.setattr(startup_gate, "KEEPALIVE_INTERVAL_S", 0.02)
 
 

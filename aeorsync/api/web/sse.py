@@ -25,7 +25,7 @@ from aeorsync.runtime.concurrency.bus import Batch, Listener
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
-from aeorsync.wire.headers import MAX_HEARTBEAT_S, HEARTBEAT_HEADER, read_pulse
+from aeorsync.wire.headers import MAX_HEARTBEAT_S, HEARTBEAT_HEADER, read_heartbeat_interval
 from aeorsync.wire.peers import ClockTold, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0
@@ -89,7 +89,7 @@ def reserve_stream(call: Call) -> None:
 
 def keepalive_interval(call: Call) -> float:
     """Return the keepalive interval that the client requested, in seconds, or 0."""
-    return read_pulse(call.request.headers.get(HEARTBEAT_HEADER, ""))
+    return read_heartbeat_interval(call.request.headers.get(HEARTBEAT_HEADER, ""))
 
 
 class StreamWatcher:
