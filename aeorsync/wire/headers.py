@@ -130,7 +130,7 @@ def parse_etags(text: str) -> ETags:
     raise BadRequestError("An entity tag is not quoted, or there are too many.")
 
 
-def print_etag(opaque: str) -> str:
+def format_etag(opaque: str) -> str:
     """Return the value of the ETag field for a strong tag."""
     return f'"{opaque}"'
 

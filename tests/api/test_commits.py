@@ -17,7 +17,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
-from aeorsync.wire.headers import print_etag
+from aeorsync.wire.headers import format_etag
 from tests.api.blob_calls import check, commit, commit_framed, committed, file, names, upload
 from tests.api.conftest import Browser
 from tests.support.loops import until
@@ -112,7 +112,7 @@ def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
 def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser) -> None:
     """The client has an ETag from another node, whose version has not replicated here yet."""
     assert common("PUT", "/files/stays", content=b"1").status_code == 201
-    base = print_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
+    base = format_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
     reply = commit(common, deletes=[{"path": "/stays"}, {"path": "/a", "base": base}])
     assert (reply.status_code, reply.json()["code"]) == (409, "STALE")
     assert reply.json()["path"] == "/a"

@@ -54,7 +54,7 @@ def test_malformed_etag_list_is_rejected(text: str) -> None:
 @given(st.lists(tags, min_size=1, max_size=64))
 def test_etags_round_trip(some: list[ETag]) -> None:
     text = ", ".join(
-        ("W/" if tag.is_weak else "") + headers.print_etag(tag.opaque) for tag in some
+        ("W/" if tag.is_weak else "") + headers.format_etag(tag.opaque) for tag in some
     )
     parsed = headers.parse_etags(text)
     assert parsed == ETags(is_any=False, tags=tuple(some))

@@ -70,7 +70,7 @@ from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, UnchangedReply, state_digest
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.headers import NS_PER_MS, print_etag
+from aeorsync.wire.headers import NS_PER_MS, format_etag
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
     NODE_HEADER,
@@ -640,7 +640,7 @@ class DiffPage:
         return self._etag(path, Entry(tuple(filter(wanted, entry.versions))))
 
     def _etag(self, path: TreePath, entry: Entry) -> str:
-        return print_etag(etags.make_etag(self._secret, path, entry.context))
+        return format_etag(etags.make_etag(self._secret, path, entry.context))
 
 
 def _path(change: FileAdded | LinkAdded | FolderAdded | PathOnly) -> str:

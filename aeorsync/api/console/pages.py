@@ -25,7 +25,7 @@ from starlette.types import Scope
 from aeorsync.api.web.problems import MethodError
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.compression import accepts_gzip
-from aeorsync.wire.headers import parse_etags, print_etag
+from aeorsync.wire.headers import parse_etags, format_etag
 
 HOME: Final = "/console/"
 FOR_LINKS: Final = "/s/-/"
@@ -156,7 +156,7 @@ def _wait(reason: str) -> Response:
 
 def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
-    fields = {**FIELDS, "ETag": f"W/{print_etag(file.tag)}", "Vary": "Accept-Encoding"}
+    fields = {**FIELDS, "ETag": f"W/{format_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
     if _is_known(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):

@@ -36,7 +36,7 @@ from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.headers import print_etag
+from aeorsync.wire.headers import format_etag
 
 NS_PER_S: Final = 1_000_000_000
 _TAG_BYTES: Final = 15
@@ -181,7 +181,7 @@ def is_walkable(resource: Resource, *, is_behind_symlink: bool) -> bool:
 
 def tag(version: Version) -> str:
     """Return the ETag of a file, quotes included."""
-    return print_etag(urlsafe_b64encode(version.content.hash[:_TAG_BYTES]).decode())
+    return format_etag(urlsafe_b64encode(version.content.hash[:_TAG_BYTES]).decode())
 
 
 def validators(version: Version) -> Validators:

@@ -61,7 +61,7 @@ from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
-    print_etag,
+    format_etag,
     print_mtime,
     print_path,
     print_range,
@@ -277,7 +277,7 @@ def build_read_response(node: Node, request: ReadRequest) -> Response:
     with node.tree.view() as view:
         if request.version is not None:
             node, found, version = _find_requested_version(node, view, request, request.version)
-            validators = Validators(print_etag(version.id), Entry((version,)).changed)
+            validators = Validators(format_etag(version.id), Entry((version,)).changed)
         else:
             found = _find_entry(view, request)
             if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:

@@ -35,7 +35,7 @@ from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, EntityTags
 from aeorsync.wire.dates import parse_date, format_date
-from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
+from aeorsync.wire.headers import ETags, parse_etags, parse_range, format_etag
 
 BASE_HEADER = "X-AeorSync-Base"
 _WRITE_CONDITION_HEADERS = (
@@ -156,7 +156,7 @@ def version_etag(node: Node, path: TreePath, version: Version) -> str:
 
 
 def _format_etag(node: Node, path: TreePath, seen: Vector) -> str:
-    return print_etag(etags.make_etag(node.seal_secret, path, seen))
+    return format_etag(etags.make_etag(node.seal_secret, path, seen))
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +211,7 @@ class Validators:
             return self.changed is not None and parse_date(text) == self.changed
 
     def _has_etag_in(self, tags: ETags) -> bool:
-        return self.tag in map(print_etag, tags.names())
+        return self.tag in map(format_etag, tags.names())
 
     def _matches(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
         """Whether the ETag header, or else the date header, matches. None if neither is set."""

@@ -569,7 +569,7 @@ def etags(value: headers.ETags) -> bytes:
         b"*"
         if value.is_any
         else b", ".join(
-            raw(("W/" if tag.is_weak else "") + headers.print_etag(tag.opaque))
+            raw(("W/" if tag.is_weak else "") + headers.format_etag(tag.opaque))
             for tag in value.tags
         )
     )
