@@ -169,7 +169,7 @@ def _position(digits: str) -> int:
     return int(digits or "0") if len(digits) <= _MAX_DIGITS else 10**_MAX_DIGITS
 
 
-def print_range(start: int, stop: int, size: int) -> str:
+def format_content_range(start: int, stop: int, size: int) -> str:
     """Return the value of Content-Range for the bytes from ``start`` to before ``stop``."""
     return f"bytes {start}-{stop - 1}/{size}"
 

@@ -64,7 +64,7 @@ from aeorsync.wire.headers import (
     format_etag,
     print_mtime,
     print_path,
-    print_range,
+    format_content_range,
 )
 
 _KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}
@@ -404,7 +404,7 @@ def _file_response(
     if request.is_head:
         return FileResponse(200, fields)
     if part is not None:
-        fields.append((b"content-range", print_range(start, stop, size).encode()))
+        fields.append((b"content-range", format_content_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
     batch = SMALL_BATCH_BYTES if request.share.is_memory_low else BATCH_BYTES
     request.share.reserve(min(stop - start, BATCHES_IN_MEMORY * (batch + limits.MAX_CHUNK)))
