@@ -174,7 +174,7 @@ def format_content_range(start: int, stop: int, size: int) -> str:
     return f"bytes {start}-{stop - 1}/{size}"
 
 
-def print_no_range(size: int) -> str:
+def format_unsatisfied_range(size: int) -> str:
     """Return the value of Content-Range for a range that cannot be satisfied."""
     return f"bytes */{size}"
 

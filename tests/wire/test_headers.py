@@ -131,7 +131,7 @@ def test_a_served_range_lies_within_the_file(text: str, size: int) -> None:
 
 def test_content_range_counts_the_last_byte() -> None:
     assert headers.format_content_range(2, 6, 10) == "bytes 2-5/10"
-    assert headers.print_no_range(10) == "bytes */10"
+    assert headers.format_unsatisfied_range(10) == "bytes */10"
 
 
 @pytest.mark.parametrize(

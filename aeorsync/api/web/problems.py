@@ -22,7 +22,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.wire.headers import print_no_range
+from aeorsync.wire.headers import format_unsatisfied_range
 
 BODY_TIMED_OUT = "is_silent"
 """Key in the ASGI scope that is true if the server timed out waiting for the body."""
@@ -107,7 +107,7 @@ def _headers(error: AeorError) -> Iterable[tuple[str, str]]:
     if isinstance(error, MethodError):
         yield "Allow", error.allowed
     elif isinstance(error, BadRangeError):
-        yield "Content-Range", print_no_range(error.size)
+        yield "Content-Range", format_unsatisfied_range(error.size)
     elif error.retry_after is not None:
         yield "Retry-After", str(error.retry_after)
     elif isinstance(error, OverloadedError):
