@@ -187,7 +187,7 @@ def parse_mtime(text: str) -> int:
     return clamp_mtime(-ns if found[1] else ns)
 
 
-def print_mtime(ns: int) -> str:
+def format_mtime(ns: int) -> str:
     """Return the nearest time that a version can have, as decimal milliseconds."""
     ns = clamp_mtime(ns)
     ms, rest = divmod(abs(ns), NS_PER_MS)

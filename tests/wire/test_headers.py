@@ -149,7 +149,7 @@ def test_content_range_counts_the_last_byte() -> None:
 )
 def test_a_time_is_milliseconds_with_a_fraction(text: str, ns: int) -> None:
     assert headers.parse_mtime(text) == ns
-    assert headers.print_mtime(ns) == text
+    assert headers.format_mtime(ns) == text
 
 
 @pytest.mark.parametrize(
@@ -167,13 +167,13 @@ def test_a_time_of_another_form_is_refused(text: str) -> None:
 @settings(max_examples=30)
 @given(st.integers(-MAX_TIME, MAX_TIME))
 def test_mtime_round_trips(ns: int) -> None:
-    assert headers.parse_mtime(headers.print_mtime(ns)) == ns
+    assert headers.parse_mtime(headers.format_mtime(ns)) == ns
 
 
 def test_out_of_range_mtime_is_clamped() -> None:
     assert headers.parse_mtime("9999999999999999") == MAX_TIME
     assert headers.parse_mtime("-4611686018427.387904") == -MAX_TIME
-    assert headers.print_mtime(1 << 90) == headers.print_mtime(MAX_TIME)
+    assert headers.format_mtime(1 << 90) == headers.format_mtime(MAX_TIME)
 
 
 @pytest.mark.parametrize("text", ["755", "0755", "700", "644", "0644", "611"])

@@ -62,7 +62,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
     format_etag,
-    print_mtime,
+    format_mtime,
     print_path,
     format_content_range,
 )
@@ -450,7 +450,7 @@ def _file_headers(found: ResolvedEntry, version: Version) -> RawHeaders:
         (b"accept-ranges", b"bytes"),
         (b"content-type", media_types.to_header_value(version.media_type)),
         (b"x-aeorsync-content-hash", version.content.hash.hex().encode()),
-        (b"x-aeorsync-mtime", print_mtime(version.mtime).encode()),
+        (b"x-aeorsync-mtime", format_mtime(version.mtime).encode()),
         (b"x-aeorsync-mode", b"%o" % version.mode),
         *media_types.security_headers(version.media_type),
     ]

@@ -39,7 +39,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.headers import MODE, MTIME, print_mode, print_mtime
+from aeorsync.wire.headers import MODE, MTIME, print_mode, format_mtime
 from aeorsync.wire.limits import MIB
 
 MAX_SINGLE_REQUEST_SIZE: Final = MIB
@@ -93,7 +93,7 @@ class WriteOptions:
         """Return the options as headers of a PUT request."""
         given = {
             "Content-Type": self.content_type,
-            MTIME: None if self.mtime_ns is None else print_mtime(self.mtime_ns),
+            MTIME: None if self.mtime_ns is None else format_mtime(self.mtime_ns),
         }
         if self.executable is not None:
             given[MODE] = print_mode(is_executable=self.executable, closed=self.closed)

@@ -1304,7 +1304,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         latin(headers.parse_mtime),
         lines("1700000000000.000001", "-1"),
         ("wire.headers:parse_mtime",),
-        lambda ns: headers.print_mtime(ns).encode(),
+        lambda ns: headers.format_mtime(ns).encode(),
     ),
     Parser(
         "consistency",
