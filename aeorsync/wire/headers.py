@@ -212,7 +212,7 @@ def _mode(text: str) -> int:
     return int(text, 8)
 
 
-def print_mode(*, is_executable: bool, closed: int = 0) -> str:
+def format_mode(*, is_executable: bool, closed: int = 0) -> str:
     """Return the mode of a file, or of a folder, which is executable."""
     return f"{modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, closed):o}"
 

@@ -180,7 +180,7 @@ def test_out_of_range_mtime_is_clamped() -> None:
 def test_a_mode_tells_whether_the_owner_may_execute(text: str) -> None:
     is_executable = text[-3] == "7"
     assert headers.parse_mode(text) is is_executable
-    assert headers.parse_mode(headers.print_mode(is_executable=is_executable)) is is_executable
+    assert headers.parse_mode(headers.format_mode(is_executable=is_executable)) is is_executable
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.headers import MODE, MTIME, print_mode, format_mtime
+from aeorsync.wire.headers import MODE, MTIME, format_mode, format_mtime
 from aeorsync.wire.limits import MIB
 
 MAX_SINGLE_REQUEST_SIZE: Final = MIB
@@ -96,7 +96,7 @@ class WriteOptions:
             MTIME: None if self.mtime_ns is None else format_mtime(self.mtime_ns),
         }
         if self.executable is not None:
-            given[MODE] = print_mode(is_executable=self.executable, closed=self.closed)
+            given[MODE] = format_mode(is_executable=self.executable, closed=self.closed)
         stated = {name: value for name, value in given.items() if value is not None}
         return stated | self._conditions() | call_consistency_headers(self.consistency)
 
@@ -258,7 +258,7 @@ class WriteCalls(SyncCalls):
             base=_EMPTY_BASE if options.base == "" else options.base,
             mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
-            mode=print_mode(is_executable=False, closed=options.closed),
+            mode=format_mode(is_executable=False, closed=options.closed),
         )
         request = blobs.CommitRequest(files=[file], on_conflict=options.on_conflict)
         try:

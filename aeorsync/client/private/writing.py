@@ -35,7 +35,7 @@ from aeorsync.wire.blobs import (
     CommitRequest,
 )
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.headers import print_mode
+from aeorsync.wire.headers import format_mode
 from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
 
 ListedEntry: TypeAlias = FileAdded | LinkAdded | FolderAdded
@@ -148,7 +148,7 @@ class PrivateWriteCalls(PrivateReadCalls):
             base=await self._base_etag(path, options.base),
             mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
-            mode=print_mode(is_executable=False, closed=options.closed),
+            mode=format_mode(is_executable=False, closed=options.closed),
         )
         [reply] = await self.apply([[file]], options.on_conflict, options.consistency, chunks)
         [done] = reply.files

@@ -20,7 +20,7 @@ from aeorsync.wire.blobs import (
     CommitLink,
     CommitRequest,
 )
-from aeorsync.wire.headers import print_mode
+from aeorsync.wire.headers import format_mode
 
 
 class CommitBatch(msgspec.Struct):
@@ -93,7 +93,7 @@ def build_request(
         )
         match fingerprint.kind:
             case Kind.DIRECTORY:
-                mode = print_mode(
+                mode = format_mode(
                     is_executable=True,
                     closed=upload.restricted_bits(bits.get(upload.path, EXECUTABLE_MODE)),
                 )
@@ -158,14 +158,14 @@ def _resubmit_file(path: str, visible: RemoteState) -> CommitFile:
         base=visible.base,
         mtime_ns=visible.mtime_ns,
         executable=visible.executable,
-        mode=print_mode(is_executable=False, closed=visible.closed),
+        mode=format_mode(is_executable=False, closed=visible.closed),
     )
 
 
 @cache
 def _format_file_mode(closed: int) -> str:
     """Return the mode of a file on the server that is closed to these users."""
-    return print_mode(is_executable=False, closed=closed)
+    return format_mode(is_executable=False, closed=closed)
 
 
 def sent_changes(batch: CommitBatch) -> list[SentChange]:

@@ -1318,14 +1318,14 @@ PARSERS: Final[tuple[Parser, ...]] = (
         latin(headers.parse_mode),
         lines("755", "0644"),
         ("wire.headers:parse_mode",),
-        lambda bit: headers.print_mode(is_executable=bit).encode(),
+        lambda bit: headers.format_mode(is_executable=bit).encode(),
     ),
     Parser(
         "closed",
         latin(headers.parse_closed),
         lines("755", "0644"),
         ("wire.headers:parse_closed",),
-        lambda closed: headers.print_mode(is_executable=False, closed=closed).encode(),
+        lambda closed: headers.format_mode(is_executable=False, closed=closed).encode(),
     ),
     Parser(
         "query",
