@@ -217,7 +217,7 @@ def format_mode(*, is_executable: bool, closed: int = 0) -> str:
     return f"{modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, closed):o}"
 
 
-def print_path(path: str) -> str:
+def format_path(path: str) -> str:
     """Return a path, or the target of a symlink, percent-encoded for a header."""
     return quote(path, safe=_HEADER_SAFE)
 
@@ -232,7 +232,7 @@ def print_attachment(name: str) -> str:
 
 
 def parse_path(text: str) -> TreePath:
-    """Decode a path from `print_path`. Raise NotFoundError for the system namespace."""
+    """Decode a path from `format_path`. Raise NotFoundError for the system namespace."""
     try:
         return parse(decode(text.encode("ascii")))
     except UnicodeEncodeError as error:

@@ -196,7 +196,7 @@ def test_any_other_mode_is_refused(text: str) -> None:
     [("/a/b.txt", "/a/b.txt"), ("/a b%", "/a%20b%25"), ("/é", "/%C3%A9"), ("/a;'\"", "/a;'\"")],
 )
 def test_a_path_in_a_header_is_percent_encoded(path: str, text: str) -> None:
-    assert headers.print_path(path) == text
+    assert headers.format_path(path) == text
 
 
 @settings(max_examples=30)
@@ -206,7 +206,7 @@ def test_path_header_round_trips(text: str) -> None:
         path = paths.parse(text)
     except (BadRequestError, NotFoundError):
         return
-    printed = headers.print_path(path)
+    printed = headers.format_path(path)
     assert all("\x21" <= char <= "\x7e" for char in printed)
     assert headers.parse_path(printed) == TreePath(path)
 

@@ -63,7 +63,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import (
     format_etag,
     format_mtime,
-    print_path,
+    format_path,
     format_content_range,
 )
 
@@ -311,7 +311,7 @@ def version_response(
         *_entry_headers(node, found, version),
     ]
     if version.kind == Kind.SYMLINK:
-        fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
+        fields.append((b"x-aeordb-link-target", format_path(version.target).encode()))
         return FileResponse(200, [*fields, (b"content-type", b"application/json")])
     part = (
         None
@@ -368,7 +368,7 @@ def _folder_headers(node: Node, found: ResolvedEntry) -> RawHeaders:
     fields = [
         (b"content-type", b"application/json"),
         (b"x-aeordb-type", b"directory"),
-        (b"x-aeordb-path", print_path(found.requested_path).encode()),
+        (b"x-aeordb-path", format_path(found.requested_path).encode()),
     ]
     if found.entry is not None and found.visible is not None:
         fields.append((b"etag", etag_headers.etag(node, found.path, found.entry).encode()))
@@ -424,7 +424,7 @@ def _entry_headers(node: Node, found: ResolvedEntry, version: Version) -> RawHea
     )
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
-        (b"x-aeordb-path", print_path(found.requested_path).encode()),
+        (b"x-aeordb-path", format_path(found.requested_path).encode()),
         (b"x-aeordb-size", b"%d" % version.content.size),
         *_time_headers(version),
         (b"x-aeorsync-version", version.id.encode()),
@@ -443,7 +443,7 @@ def _time_headers(version: Version) -> RawHeaders:
 def _file_headers(found: ResolvedEntry, version: Version) -> RawHeaders:
     return [
         *(
-            [(b"x-aeordb-link-target", print_path(found.path).encode())]
+            [(b"x-aeordb-link-target", format_path(found.path).encode())]
             if found.path != found.requested_path
             else []
         ),

@@ -1151,7 +1151,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         latin(headers.parse_path),
         (*PATHS, b"/%C3%A9"),
         ("wire.headers:parse_path",),
-        lambda path: headers.print_path(path).encode(),
+        lambda path: headers.format_path(path).encode(),
     ),
     Parser(
         "link target",
