@@ -222,7 +222,7 @@ def format_path(path: str) -> str:
     return quote(path, safe=_HEADER_SAFE)
 
 
-def print_attachment(name: str) -> str:
+def format_attachment(name: str) -> str:
     """Return the value of Content-Disposition that makes browsers save a file under a name.
 
     Programs that do not know ``filename*`` use ``filename``, which has only plain letters.

@@ -219,7 +219,7 @@ def test_a_header_that_is_no_path_is_refused(text: str) -> None:
 
 @pytest.mark.parametrize("name", ["a.zip", 'a"b\\c%41.zip', "é日.zip", "a\r\nb", "a;b=c, d.zip"])
 def test_attachment_has_an_ascii_and_a_utf8_filename(name: str) -> None:
-    field = headers.print_attachment(name)
+    field = headers.format_attachment(name)
     assert field.isascii()
     assert field.isprintable()
     first, _, whole = field.removeprefix('attachment; filename="').partition(

@@ -60,7 +60,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.records.public_links import is_withheld
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
-from aeorsync.wire.headers import print_attachment
+from aeorsync.wire.headers import format_attachment
 from aeorsync.wire.limits import MIB
 
 _LINK: Final = stat.S_IFLNK | 0o777
@@ -227,7 +227,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, BlockingFileReader(call.node))
     fields = {
-        "Content-Disposition": print_attachment(f"{_archive_name(chosen)}.zip"),
+        "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
     return StreamingResponse(stream_in_threads(made), headers=fields, media_type="application/zip")

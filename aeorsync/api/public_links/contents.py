@@ -38,7 +38,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.records.public_links import is_withheld
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.headers import NS_PER_MS, print_attachment
+from aeorsync.wire.headers import NS_PER_MS, format_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 
 _ROW_COST: Final = 600
@@ -283,7 +283,7 @@ async def send_contents(visit: Visit) -> Response:
 
 
 def _as_attachment(name: str, response: Response) -> Response:
-    response.headers["Content-Disposition"] = print_attachment(name)
+    response.headers["Content-Disposition"] = format_attachment(name)
     response.headers.update(GUARDS)
     return response
 

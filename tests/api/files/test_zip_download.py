@@ -15,7 +15,7 @@ from aeorsync.api.files.zip_download import TopLevelNames, safe_name
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
-from aeorsync.wire.headers import print_attachment
+from aeorsync.wire.headers import format_attachment
 from tests.api.asking import damage, fill, link, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
@@ -117,7 +117,7 @@ def test_archive_is_named_after_its_contents(call: Browser) -> None:
         (['/x"; filename="y.exe'], 'x"; filename="y.exe'),
     ):
         stated = download(call, *chosen).headers["content-disposition"]
-        assert stated == print_attachment(f"{name}.zip"), chosen
+        assert stated == format_attachment(f"{name}.zip"), chosen
 
 
 def test_entries_below_a_path_that_is_a_file_are_omitted(call: Browser) -> None:
