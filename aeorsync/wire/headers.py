@@ -150,7 +150,7 @@ def parse_range(header: str, size: int) -> tuple[int, int] | None:
     found = _RANGE.match(header)
     if not found or not (found[1] or found[2]):
         raise BadRangeError("The range is malformed.", size)
-    first, last = _position(found[1]), _position(found[2])
+    first, last = _capped_offset(found[1]), _capped_offset(found[2])
     if not found[1]:
         start, stop = max(0, size - last), size
     else:
@@ -163,7 +163,7 @@ def parse_range(header: str, size: int) -> tuple[int, int] | None:
     return start, stop
 
 
-def _position(digits: str) -> int:
+def _capped_offset(digits: str) -> int:
     """Convert digits of any length to an offset, capped at a value beyond every file."""
     digits = digits.lstrip("0")
     return int(digits or "0") if len(digits) <= _MAX_DIGITS else 10**_MAX_DIGITS
