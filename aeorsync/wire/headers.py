@@ -197,16 +197,16 @@ def format_mtime(ns: int) -> str:
 
 def parse_mode(text: str) -> bool:
     """Return whether an octal mode lets the owner execute the file."""
-    return bool(_mode(text) & OWNER_MAY_EXECUTE)
+    return bool(_octal_mode(text) & OWNER_MAY_EXECUTE)
 
 
 @lru_cache  # a commit has thousands of modes, nearly all equal
 def parse_closed(text: str) -> int:
     """Return the classes of users to which an octal mode denies reading (`core.modes`)."""
-    return modes.missing_read_bits(_mode(text))
+    return modes.missing_read_bits(_octal_mode(text))
 
 
-def _mode(text: str) -> int:
+def _octal_mode(text: str) -> int:
     if not _MODE.match(text):
         raise BadRequestError("A mode must be three octal digits.")
     return int(text, 8)
