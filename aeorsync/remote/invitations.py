@@ -25,7 +25,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.invitations import (
-    Guest,
+    Invitee,
     HelloReply,
     HelloRequest,
     TakeReply,
@@ -45,7 +45,7 @@ def is_unsupported_by_node(error: AeorError) -> bool:
     return error.told == "no such endpoint"
 
 
-async def redeem_invitation(address: str, code: InvitationCode, guest: Guest) -> Welcome:
+async def redeem_invitation(address: str, code: InvitationCode, guest: Invitee) -> Welcome:
     """Redeem a code at the node that issued it. ``guest`` describes this machine.
 
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
@@ -76,7 +76,7 @@ def _rejection_message(address: str, tries: int) -> str:
     return f"The code is wrong, or someone is intercepting the connection to {host}. {left}."
 
 
-async def _redeem(connection: Connection, code: InvitationCode, guest: Guest) -> Welcome:
+async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) -> Welcome:
     def start_exchange() -> KeyExchange:
         return KeyExchange(code, is_host=False, random=randomness.token_bytes)
 

@@ -1,7 +1,7 @@
 """The messages between a machine with an invitation code and the node that issued it.
 
 POST /invitations/7/hello   HelloRequest -> HelloReply   messages of `core.auth.code_exchange`
-POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Guest`, then `Welcome`
+POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Invitee`, then `Welcome`
 """
 
 from uuid import UUID
@@ -38,7 +38,7 @@ class TakeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     Attributes:
         exchange: The id of the exchange.
-        sealed: A `Guest` as JSON, encrypted with the shared secret, as base64.
+        sealed: A `Invitee` as JSON, encrypted with the shared secret, as base64.
     """
 
     exchange: str
@@ -55,7 +55,7 @@ class TakeReply(msgspec.Struct, frozen=True):
     sealed: bytes
 
 
-class Guest(msgspec.Struct, frozen=True):
+class Invitee(msgspec.Struct, frozen=True):
     """The machine that redeems an invitation."""
 
     name: str  # the machine's name

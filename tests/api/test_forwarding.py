@@ -15,7 +15,7 @@ from aeorsync.api.forwarding import _sign_origin
 from aeorsync.api.web.cors import Cors
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.wire.invitations import Guest
+from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Start, client_of
 from tests.api.streams import NO_TRUST, Served, served
 from tests.storage.stores import lose
@@ -140,7 +140,7 @@ async def test_requests_that_need_peers_or_invitations_go_to_the_leader(both: Pa
         assert (sum(requests.values()) > before) is (path in forwarded), path
     made = await both.client.post("/invitations", json={"path": "/notes"})
     code = InvitationCode.parse(made.json()["code"])
-    got = await redeem_invitation(both.other.url, code, Guest("laptop"))
+    got = await redeem_invitation(both.other.url, code, Invitee("laptop"))
     told = await both.client.get(f"{both.caretaker.url}/invitations/{code.number}")
     assert (got.label, told.json()["state"]) == ("laptop", "used")
 

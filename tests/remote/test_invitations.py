@@ -10,11 +10,11 @@ import pytest
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
-from aeorsync.wire.invitations import Guest
+from aeorsync.wire.invitations import Invitee
 from tests.api.conftest import Running, running
 from tests.api.streams import Served, served
 
-LAPTOP = Guest("laptop")
+LAPTOP = Invitee("laptop")
 
 
 def talk(folder: Path, conversation: Callable[[Served, str], Awaitable[None]]) -> None:

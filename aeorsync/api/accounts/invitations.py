@@ -43,7 +43,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire import limits
 from aeorsync.wire.invitations import (
-    Guest,
+    Invitee,
     HelloReply,
     HelloRequest,
     TakeReply,
@@ -206,7 +206,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
     except UnauthorizedError:
         node.count_failed_login(call.request.scope)
         raise
-    guest = parse_body(plain, Guest, is_lenient=True)
+    guest = parse_body(plain, Invitee, is_lenient=True)
     admission = await admit_guest(node, found, guest, by=request.exchange)
     may_write = await bridge.run(_may_write, node, found.terms, admission.record)
     welcome = Welcome(
@@ -235,13 +235,13 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     except (NotFoundError, UnauthorizedError) as error:
         node.count_failed_login(call.request.scope)
         raise UnauthorizedError(f"{error.message}; for another one: aeorsync invite") from error
-    admission = await admit_guest(node, found, Guest(name), by=randomness.token_hex(16))
+    admission = await admit_guest(node, found, Invitee(name), by=randomness.token_hex(16))
     if admission.record is None:  # `admit_guest` rejects this case
         raise UnauthorizedError("this code is for a node")
     return admission.record
 
 
-async def admit_guest(node: Node, found: Invitation, guest: Guest, by: str) -> Admission:
+async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) -> Admission:
     """Redeem an invitation, creating its key or join token.
 
     ``by`` identifies the request, so that a retry receives the same result.

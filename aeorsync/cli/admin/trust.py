@@ -38,7 +38,7 @@ from aeorsync.remote.ca_bootstrap import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.wire.invitations import Guest, Welcome
+from aeorsync.wire.invitations import Invitee, Welcome
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
@@ -134,7 +134,7 @@ def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
 
 
 async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> RedeemedCode:
-    guest = Guest(socket.gethostname().partition(".")[0])
+    guest = Invitee(socket.gethostname().partition(".")[0])
     for url in urls:
         try:
             welcome = await redeem_invitation(url, code, guest)

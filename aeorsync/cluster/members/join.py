@@ -47,7 +47,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.tree.views import below
 from aeorsync.wire.blobs import ConfigReply
-from aeorsync.wire.invitations import Guest
+from aeorsync.wire.invitations import Invitee
 from aeorsync.wire.peers import JoinReply, JoinRequest
 
 REFUSED: Final = 7
@@ -144,7 +144,7 @@ async def redeem_code(
     with as_startup_errors():
         try:
             welcome = await redeem_invitation(
-                address, InvitationCode.parse(secret), Guest(name, is_node=True)
+                address, InvitationCode.parse(secret), Invitee(name, is_node=True)
             )
         except (BadRequestError, UnauthorizedError) as error:
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error
