@@ -30,7 +30,7 @@ from aeorsync.wire.invitations import (
     HelloRequest,
     TakeReply,
     TakeRequest,
-    Welcome,
+    InvitationGrant,
 )
 
 T = TypeVar("T")
@@ -45,7 +45,7 @@ def is_unsupported_by_node(error: AeorError) -> bool:
     return error.told == "no such endpoint"
 
 
-async def redeem_invitation(address: str, code: InvitationCode, guest: Invitee) -> Welcome:
+async def redeem_invitation(address: str, code: InvitationCode, guest: Invitee) -> InvitationGrant:
     """Redeem a code at the node that issued it. ``guest`` describes this machine.
 
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
@@ -76,7 +76,7 @@ def _rejection_message(address: str, tries: int) -> str:
     return f"The code is wrong, or someone is intercepting the connection to {host}. {left}."
 
 
-async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) -> Welcome:
+async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) -> InvitationGrant:
     def start_exchange() -> KeyExchange:
         return KeyExchange(code, is_host=False, random=randomness.token_bytes)
 
@@ -90,7 +90,7 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
     )
     if plaintext is None:
         raise UntrustedError(f"{connection.address} does not know this code; nothing was stored")
-    return _read_json(connection, plaintext, Welcome)
+    return _read_json(connection, plaintext, InvitationGrant)
 
 
 async def _post_with_retries(connection: Connection, path: str, request: TakeRequest) -> TakeReply:

@@ -1,7 +1,7 @@
 """The messages between a machine with an invitation code and the node that issued it.
 
 POST /invitations/7/hello   HelloRequest -> HelloReply   messages of `core.auth.code_exchange`
-POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Invitee`, then `Welcome`
+POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Invitee`, then `InvitationGrant`
 """
 
 from uuid import UUID
@@ -49,7 +49,7 @@ class TakeReply(msgspec.Struct, frozen=True):
     """The credentials of a redeemed invitation.
 
     Attributes:
-        sealed: A `Welcome` as JSON, encrypted with the shared secret, as base64.
+        sealed: A `InvitationGrant` as JSON, encrypted with the shared secret, as base64.
     """
 
     sealed: bytes
@@ -62,7 +62,7 @@ class Invitee(msgspec.Struct, frozen=True):
     is_node: bool = False  # whether it is a node that wants to join
 
 
-class Welcome(msgspec.Struct, frozen=True, kw_only=True):
+class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
     """The credentials that an invitation grants."""
 
     key: str  # the API key; for a node, a root token with which it can join

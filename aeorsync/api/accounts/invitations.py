@@ -48,7 +48,7 @@ from aeorsync.wire.invitations import (
     HelloRequest,
     TakeReply,
     TakeRequest,
-    Welcome,
+    InvitationGrant,
     local_name,
 )
 
@@ -209,7 +209,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
     guest = parse_body(plain, Invitee, is_lenient=True)
     admission = await admit_guest(node, found, guest, by=request.exchange)
     may_write = await bridge.run(_may_write, node, found.terms, admission.record)
-    welcome = Welcome(
+    welcome = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
         label=admission.label,

@@ -38,7 +38,7 @@ from aeorsync.remote.ca_bootstrap import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.wire.invitations import Invitee, Welcome
+from aeorsync.wire.invitations import Invitee, InvitationGrant
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
@@ -106,7 +106,7 @@ class RedeemedCode(msgspec.Struct, frozen=True):
     node: TargetNode  # the node, with the new key and the CA to trust
     # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
     fingerprint: str | None
-    welcome: Welcome
+    welcome: InvitationGrant
 
 
 def parse_code(text: str) -> InvitationCode:
@@ -159,7 +159,7 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
-async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
+async def _choose_address(url: str, welcome: InvitationGrant) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
     best = next((one for one in welcome.addresses if is_tls_downgrade(url, one)), url)
     if not best.startswith("https:"):
