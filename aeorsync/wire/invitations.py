@@ -75,6 +75,6 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...] = ()  # base URLs at which the node can be reached, best first
 
 
-def local_name(path: TreePath) -> str:
+def local_folder_name(path: TreePath) -> str:
     """Return the local name for a server folder on other machines."""
     return to_names(path)[-1] if path != ROOT else "Files"

@@ -49,7 +49,7 @@ from aeorsync.wire.invitations import (
     TakeReply,
     TakeRequest,
     InvitationGrant,
-    local_name,
+    local_folder_name,
 )
 
 _READ_FLAGS: Final = "-r--l---"
@@ -374,5 +374,5 @@ def _guest_command(url: str, made: Invitation) -> str:
         tls = " --tls auto" if url.startswith("https:") else ""
         return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {made.code}"
     # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
-    name = local_name(made.terms.path).lstrip(".") or local_name(paths.ROOT)
+    name = local_folder_name(made.terms.path).lstrip(".") or local_folder_name(paths.ROOT)
     return f"aeorsync accept {shlex.quote(shorten_address(url))} {made.code} ~/{shlex.quote(name)}"

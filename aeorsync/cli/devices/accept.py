@@ -17,7 +17,7 @@ from aeorsync.config.values import RawValue
 from aeorsync.core.paths import parse
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.redact import printable
-from aeorsync.wire.invitations import local_name
+from aeorsync.wire.invitations import local_folder_name
 
 EPILOG: Final = """\
 Examples:
@@ -98,7 +98,7 @@ def accept(
     node, welcome = redeemed.node, redeemed.welcome
     path = parse(welcome.path)
     if local is None:
-        local = Path.home() / local_name(path)
+        local = Path.home() / local_folder_name(path)
         require_valid_location(local)
         is_sensitive = local.name.startswith(".") or _has_user_files(local)
         if is_sensitive and all(one.local != local for one in configured_folders()):
