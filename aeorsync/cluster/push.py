@@ -358,8 +358,8 @@ def _check_rejected_chunks(repository: Repository, reply: OfferedChunksReply) ->
 
 def _parse_chunk_ids(texts: Sequence[str]) -> list[bytes]:
     """Parse the chunk ids that a peer sent."""
-    if len(texts) > limits.MAX_LACKING:
-        raise BadRequestError(f"a peer requested more than {limits.MAX_LACKING} chunks at a time")
+    if len(texts) > limits.MAX_MISSING_CHUNKS:
+        raise BadRequestError(f"a peer requested more than {limits.MAX_MISSING_CHUNKS} chunks at a time")
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 
@@ -570,7 +570,7 @@ async def _split_applicable_plan(
     for group in group_by_size(plan.needed):
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
-            return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_LACKING))
+            return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))
         failed.update(found.failed)
         whole += found.kept
     held = plan.held

@@ -46,7 +46,7 @@ MAX_PAGE_BYTES = 2 * MAX_FRAME  # of the entries of one page
 FRAME_COST = 128  # bytes of memory that a frame takes besides its payload
 
 # Pushes
-MAX_LACKING = 8_192  # chunks requested at a time
+MAX_MISSING_CHUNKS = 8_192  # chunks requested at a time
 MAX_OFFERERS = 64  # nodes whose chunks are awaited at a time
 
 # Waiting for other nodes

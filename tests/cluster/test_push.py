@@ -123,7 +123,7 @@ def test_pushed_changes_are_neither_pulled_back_nor_pushed_again(
 def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limits, "MAX_LACKING", 20)
+    monkeypatch.setattr(limits, "MAX_MISSING_CHUNKS", 20)
     monkeypatch.setattr(push, "SEND_BYTES", MIB // 2)
     monkeypatch.setattr(push, "_READ_IDS", 2)
     data = noise(7 * MIB)
