@@ -480,7 +480,7 @@ class PushReceiver:
     def _record_expected_chunks(self, sender: int, names: Sequence[bytes]) -> None:
         self._expected.pop(sender, None)
         self._expected[sender] = frozenset(names)
-        if len(self._expected) > limits.MAX_OFFERERS:
+        if len(self._expected) > limits.MAX_PUSHING_PEERS:
             # Evict the oldest request. That peer offers its page again and gets a new one.
             del self._expected[next(iter(self._expected))]
 

@@ -47,7 +47,7 @@ FRAME_COST = 128  # bytes of memory that a frame takes besides its payload
 
 # Pushes
 MAX_MISSING_CHUNKS = 8_192  # chunks requested at a time
-MAX_OFFERERS = 64  # nodes whose chunks are awaited at a time
+MAX_PUSHING_PEERS = 64  # nodes whose chunks are awaited at a time
 
 # Waiting for other nodes
 MAX_ACK_TIMEOUT_S = 600

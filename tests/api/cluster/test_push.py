@@ -147,7 +147,7 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
 
 
 def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
-    with patch.object(limits, "MAX_OFFERERS", 2):
+    with patch.object(limits, "MAX_PUSHING_PEERS", 2):
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
         assert bring(node, chunk(b"one"), node_id=1).status_code == 409
