@@ -1,7 +1,7 @@
 """Serves HTTP/1.1 on one connection: uvicorn's protocol, with limits on each client.
 
     head or trailers       at most `limits.MAX_HEAD` bytes and `limits.MAX_FIELDS` fields
-    pipelined requests     at most `limits.MAX_WAITING`
+    pipelined requests     at most `limits.MAX_PIPELINED_REQUESTS`
     connections            at most `max_connections`; a new one replaces the longest idle one
     head                   complete `HEAD_SECONDS` after its first byte, or after connecting
     body                   at most `BODY_SECONDS` from one byte to the next
@@ -298,7 +298,7 @@ class BoundedProtocol(HttpToolsProtocol):
             raise _RefusedError(_URL_FRAGMENT)
         if version == HTTP_1_0:
             self.expect_100_continue = False
-        if len(self.pipeline) >= limits.MAX_WAITING:
+        if len(self.pipeline) >= limits.MAX_PIPELINED_REQUESTS:
             raise _RefusedError(_PIPELINE_FULL)
         if self.parser.should_upgrade():
             self._upgrade_framing = _find_framing_header(self.headers)

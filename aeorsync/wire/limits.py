@@ -55,7 +55,7 @@ MAX_ACK_TIMEOUT_S = 600
 # Connections
 MAX_CONNECTIONS = 4_096
 MAX_STREAMS = 3_000  # client event streams, so that connections remain for requests
-MAX_WAITING = 16  # pipelined requests queued on one connection
+MAX_PIPELINED_REQUESTS = 16  # pipelined requests queued on one connection
 MAX_HEAD = 64 * KIB  # request line and headers together; the same for trailers
 MAX_FIELDS = 200
 
