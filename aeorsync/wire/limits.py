@@ -72,5 +72,5 @@ MAX_BANDWIDTH = 100_000_000  # thousands of bytes a second; more than common net
 # Rates
 MAX_LOGINS = 30  # per key, in LOGIN_WINDOW_S
 MAX_ADDRESS_LOGINS = 300  # failed ones per address, in LOGIN_WINDOW_S
-MAX_HELLOS = 30  # exchanges with short codes per address, in LOGIN_WINDOW_S
+MAX_INVITATION_ATTEMPTS = 30  # exchanges with short codes per address, in LOGIN_WINDOW_S
 LOGIN_WINDOW_S = 60
