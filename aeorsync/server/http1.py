@@ -1,6 +1,6 @@
 """Serves HTTP/1.1 on one connection: uvicorn's protocol, with limits on each client.
 
-    head or trailers       at most `limits.MAX_HEAD` bytes and `limits.MAX_FIELDS` fields
+    head or trailers       at most `limits.MAX_HEAD` bytes and `limits.MAX_HEADER_FIELDS` fields
     pipelined requests     at most `limits.MAX_PIPELINED_REQUESTS`
     connections            at most `max_connections`; a new one replaces the longest idle one
     head                   complete `HEAD_SECONDS` after its first byte, or after connecting
@@ -88,7 +88,7 @@ _MALFORMED = Refusal(400, BadRequestError.code, "the request is not valid HTTP")
 _TOO_LARGE = Refusal(
     431,
     "HEAD_TOO_LARGE",
-    f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_FIELDS} fields",
+    f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_HEADER_FIELDS} fields",
 )
 _URL_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
 _PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
@@ -327,7 +327,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _count_head_bytes(self, size: int) -> None:
         self._size += size
-        if self._size > limits.MAX_HEAD or self._fields > limits.MAX_FIELDS:
+        if self._size > limits.MAX_HEAD or self._fields > limits.MAX_HEADER_FIELDS:
             raise _RefusedError(_TOO_LARGE)
 
     # Requests

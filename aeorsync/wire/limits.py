@@ -57,7 +57,7 @@ MAX_CONNECTIONS = 4_096
 MAX_STREAMS = 3_000  # client event streams, so that connections remain for requests
 MAX_PIPELINED_REQUESTS = 16  # pipelined requests queued on one connection
 MAX_HEAD = 64 * KIB  # request line and headers together; the same for trailers
-MAX_FIELDS = 200
+MAX_HEADER_FIELDS = 200
 
 # Headers, characters
 MAX_HEADER = 16 * KIB
