@@ -491,7 +491,7 @@ async def read_offer(frames: AsyncIterator[list[Frame]]) -> Offer:
     size = 0
     async for batch in frames:
         found += batch
-        size += sum(limits.FRAME_COST + len(frame.payload) for frame in batch)
+        size += sum(limits.FRAME_MEMORY_OVERHEAD + len(frame.payload) for frame in batch)
         if size > limits.MAX_PAGE_BYTES:
             raise TooLargeError(f"an offer may have at most {limits.MAX_PAGE_BYTES} bytes")
     header, between = parse_header(found), found[1:-1]

@@ -27,7 +27,7 @@ from aeorsync.wire.compression import Encoding, accept_encoding_header
 from aeorsync.wire.deltas import DeltaBases, Delta
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
-from aeorsync.wire.limits import FRAME_COST, MAX_PAGE_BYTES, MIB
+from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, MAX_PAGE_BYTES, MIB
 from aeorsync.wire.peers import (
     ClockReply,
     ClockRequest,
@@ -323,7 +323,7 @@ class PeerClient:
             async with aclosing(framed.stream_frames(self.connection, request, pace)) as batches:
                 async for batch in batches:
                     found += batch
-                    size += sum(FRAME_COST + len(frame.payload) for frame in batch)
+                    size += sum(FRAME_MEMORY_OVERHEAD + len(frame.payload) for frame in batch)
                     if size > MAX_PAGE_BYTES:
                         raise BadRequestError(
                             f"{self.address} sent a page over {MAX_PAGE_BYTES} bytes"

@@ -43,7 +43,7 @@ MAX_MEMBERS = 10_000  # cluster members in one report to a peer
 # Frames
 MAX_FRAME = 8 * MIB
 MAX_PAGE_BYTES = 2 * MAX_FRAME  # of the entries of one page
-FRAME_COST = 128  # bytes of memory that a frame takes besides its payload
+FRAME_MEMORY_OVERHEAD = 128  # bytes of memory that a frame takes besides its payload
 
 # Pushes
 MAX_MISSING_CHUNKS = 8_192  # chunks requested at a time

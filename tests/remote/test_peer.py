@@ -107,7 +107,7 @@ def test_a_page_of_too_many_frames_is_cut_off(
 ) -> None:
     monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 10_000)
     with pytest.raises(BadRequestError, match="page over 10000 bytes"):
-        Peer(HEADER, frame * (10_000 // limits.FRAME_COST + 1), END).page()
+        Peer(HEADER, frame * (10_000 // limits.FRAME_MEMORY_OVERHEAD + 1), END).page()
 
 
 def test_a_peer_may_abort_a_response_with_a_reason() -> None:

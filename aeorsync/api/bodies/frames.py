@@ -23,7 +23,7 @@ from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire.compression import Compressor, Encoding, negotiate_encoding
 from aeorsync.wire.framing import HEAD_SIZE, Decoder, Frame, Kind, parse_chunk
-from aeorsync.wire.limits import FRAME_COST, KIB, MAX_CHUNK, MIB
+from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, KIB, MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 
 _GZIP = {"Content-Encoding": "gzip"}
@@ -105,7 +105,7 @@ class ChunkReceiver:
 
     async def add_frames(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""
-        size = sum(FRAME_COST + len(frame.payload) for frame in frames)
+        size = sum(FRAME_MEMORY_OVERHEAD + len(frame.payload) for frame in frames)
         self._memory.reserve(size + _CHUNK_ID_COST * len(frames))
         self._size += size
         for kind, payload in frames:

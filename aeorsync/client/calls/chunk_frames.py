@@ -6,7 +6,7 @@ from typing import Final
 from aeorsync.moved import add_released_names
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Kind
-from aeorsync.wire.limits import FRAME_COST, KIB, MIB
+from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, KIB, MIB
 
 MAX_BATCH_SIZE: Final = 8 * MIB
 """Approximate bytes of chunks in one body."""
@@ -58,7 +58,7 @@ def split_into_batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
     size = 0
     for chunk in chunks:
         batch.append(chunk)
-        size += len(chunk.stored) + FRAME_COST
+        size += len(chunk.stored) + FRAME_MEMORY_OVERHEAD
         if size >= MAX_BATCH_SIZE:
             yield batch
             batch, size = [], 0
