@@ -32,7 +32,7 @@ from aeorsync.wire.peers import (
     ClockReply,
     ClockRequest,
     Heartbeat,
-    Hello,
+    HelloEvent,
     JoinReply,
     JoinRequest,
     LeaveReply,
@@ -69,11 +69,11 @@ EVENT_IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout of an event stream: the heartbeat interval plus a margin."""
 MIN_BATCH_BYTES: Final = 2 * MIB
 """Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
-Event = Hello | RootMoved | Heartbeat
+Event = HelloEvent | RootMoved | Heartbeat
 ChunkReceiver = Callable[[list[Chunk | Delta]], Awaitable[None]]
 """Receives chunks as they arrive, before they are verified against their IDs."""
 _EVENTS: Final[dict[str, type[Event]]] = {
-    "hello": Hello,
+    "hello": HelloEvent,
     "root": RootMoved,
     "heartbeat": Heartbeat,
 }

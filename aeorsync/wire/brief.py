@@ -38,7 +38,7 @@ class BriefClock(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BriefHello(msgspec.Struct, frozen=True):
-    """The brief first event of a stream; see `wire.peers.Hello`."""
+    """The brief first event of a stream; see `wire.peers.HelloEvent`."""
 
     seq: int
 

@@ -5,7 +5,7 @@ asking a node to join     `JoiningRequest`, `JoiningReply`
 comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
 reporting sync cycles     `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
-``GET /sync/events``      `Hello`, `RootMoved`, `Heartbeat`
+``GET /sync/events``      `HelloEvent`, `RootMoved`, `Heartbeat`
 connection settings       `PeerTerms`, `PeerRequest`, `PeerPatch`
 removing a connection     `LeaveRequest`, `LeaveReply`
 """
@@ -198,7 +198,7 @@ class CyclesNoted(msgspec.Struct, frozen=True):
     noted: int
 
 
-class Hello(msgspec.Struct, frozen=True):
+class HelloEvent(msgspec.Struct, frozen=True):
     """The first event, ``hello``: the responding node and its tree; if brief, only ``seq``."""
 
     node_id: int = 0  # the responding node

@@ -18,7 +18,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
-from aeorsync.wire.peers import ClockReply, Hello, RootMoved, WakeReply
+from aeorsync.wire.peers import ClockReply, HelloEvent, RootMoved, WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferReply
 from aeorsync.wire.sync import DiffEnd, DiffHeader, Item, pack
 from aeorsync.wire.tree_nodes import NodesHeader
@@ -272,7 +272,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         queue: asyncio.Queue[bytes] = asyncio.Queue()
         self.listeners.append(queue)
         try:
-            hello = Hello(self.node_id, self.repository.database_id, head.root.hex(), head.seq)
+            hello = HelloEvent(self.node_id, self.repository.database_id, head.root.hex(), head.seq)
             yield event("hello", hello)
             while piece := await queue.get():
                 yield piece

@@ -27,7 +27,7 @@ from aeorsync.api.web.sse import (
 )
 from aeorsync.cluster.feed import has_relevant_changes, senders
 from aeorsync.wire.brief import BriefHello
-from aeorsync.wire.peers import Hello, RootMoved
+from aeorsync.wire.peers import HelloEvent, RootMoved
 
 _MAX_WAITING = 16
 _encode = msgspec.json.Encoder().encode
@@ -68,7 +68,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
     with node.bus.listen(limit=_MAX_WAITING) as listener, positions.listening(asker):
         watch = StreamWatcher(call, listener)
         head = node.repository.head
-        hello = Hello(
+        hello = HelloEvent(
             node_id=node.member.node_id,
             database=node.repository.database_id,
             root_hash=head.root.hex(),
