@@ -37,7 +37,7 @@ from aeorsync.wire.peers import (
     JoinRequest,
     LeaveReply,
     LeaveRequest,
-    RootMoved,
+    RootChangedEvent,
     WakeReply,
     WakeRequest,
 )
@@ -69,12 +69,12 @@ EVENT_IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout of an event stream: the heartbeat interval plus a margin."""
 MIN_BATCH_BYTES: Final = 2 * MIB
 """Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
-Event = HelloEvent | RootMoved | Heartbeat
+Event = HelloEvent | RootChangedEvent | Heartbeat
 ChunkReceiver = Callable[[list[Chunk | Delta]], Awaitable[None]]
 """Receives chunks as they arrive, before they are verified against their IDs."""
 _EVENTS: Final[dict[str, type[Event]]] = {
     "hello": HelloEvent,
-    "root": RootMoved,
+    "root": RootChangedEvent,
     "heartbeat": Heartbeat,
 }
 

@@ -5,7 +5,7 @@ asking a node to join     `JoiningRequest`, `JoiningReply`
 comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
 reporting sync cycles     `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
-``GET /sync/events``      `HelloEvent`, `RootMoved`, `Heartbeat`
+``GET /sync/events``      `HelloEvent`, `RootChangedEvent`, `Heartbeat`
 connection settings       `PeerTerms`, `PeerRequest`, `PeerPatch`
 removing a connection     `LeaveRequest`, `LeaveReply`
 """
@@ -208,7 +208,7 @@ class HelloEvent(msgspec.Struct, frozen=True):
     version: str = ""  # version of its software
 
 
-class RootMoved(msgspec.Struct, frozen=True, omit_defaults=True):
+class RootChangedEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     """The event ``root``: the tree changed, so there is something to pull."""
 
     root_hash: str  # hex root of the live tree

@@ -18,7 +18,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
-from aeorsync.wire.peers import ClockReply, HelloEvent, RootMoved, WakeReply
+from aeorsync.wire.peers import ClockReply, HelloEvent, RootChangedEvent, WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferReply
 from aeorsync.wire.sync import DiffEnd, DiffHeader, Item, pack
 from aeorsync.wire.tree_nodes import NodesHeader
@@ -282,7 +282,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     def tell(self, name: str = "root", data: object = None) -> None:
         """Send an event to all who listen."""
         head = self.repository.head
-        told = RootMoved(head.root.hex(), head.seq) if data is None else data
+        told = RootChangedEvent(head.root.hex(), head.seq) if data is None else data
         for queue in self.listeners:
             queue.put_nowait(event(name, told))
 

@@ -27,7 +27,7 @@ from aeorsync.api.web.sse import (
 )
 from aeorsync.cluster.feed import has_relevant_changes, senders
 from aeorsync.wire.brief import BriefHello
-from aeorsync.wire.peers import HelloEvent, RootMoved
+from aeorsync.wire.peers import HelloEvent, RootChangedEvent
 
 _MAX_WAITING = 16
 _encode = msgspec.json.Encoder().encode
@@ -93,7 +93,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 head, graves = node.repository.head, ""
                 if via:
                     graves = head.graves.hex()
-                moved = RootMoved(head.root.hex(), head.seq, writers.is_awaited, via, graves)
+                moved = RootChangedEvent(head.root.hex(), head.seq, writers.is_awaited, via, graves)
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
             elif wakeup.keepalive is not None:

@@ -58,7 +58,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.future_versions import is_ahead, rewrite_future_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CYCLES
-from aeorsync.wire.peers import ClockReply, CyclesTold, CycleTold, Heartbeat, RootMoved, Taken
+from aeorsync.wire.peers import ClockReply, CyclesTold, CycleTold, Heartbeat, RootChangedEvent, Taken
 
 HONEYMOON_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""
@@ -159,7 +159,7 @@ class NodeSession:
         self._records_at: str | None = None
         self._beat = asyncio.Event()
         self._notes = CycleReporter()
-        self._relayed = RootMoved("", 0)
+        self._relayed = RootChangedEvent("", 0)
         self._has_relayed = asyncio.Event()
 
     async def unsettled(self) -> str | None:
@@ -291,7 +291,7 @@ class NodeSession:
                     if not (rests and link.pusher.is_pulled_from):
                         self._beat.set()
                     continue
-                if isinstance(event, RootMoved):
+                if isinstance(event, RootChangedEvent):
                     if event.awaited:
                         self._notes.expedite_ack()
                     elif event.via and context.direct_sources().issuperset(event.via):
@@ -325,7 +325,7 @@ class NodeSession:
             if not has_all:
                 self._trigger_pull()
 
-    def _has_all(self, told: RootMoved) -> bool:
+    def _has_all(self, told: RootChangedEvent) -> bool:
         """Return whether this node's trees equal those that the peer reported."""
         head = self._context.repository.head
         return (head.root.hex(), head.graves.hex()) == (told.root_hash, told.graves_hash)

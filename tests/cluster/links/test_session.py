@@ -17,7 +17,7 @@ from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.remote import connection
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import ClockTold, Heartbeat, PeerTerms, RootMoved
+from aeorsync.wire.peers import ClockTold, Heartbeat, PeerTerms, RootChangedEvent
 from tests.cluster.pairs import NOW, B, C, Network, arrived, linked, settled, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -292,11 +292,11 @@ async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
             yield member
 
 
-UNKNOWN = RootMoved("01", 1, via=(2,), graves_hash="02")
+UNKNOWN = RootChangedEvent("01", 1, via=(2,), graves_hash="02")
 
 
-def same_as(ours: Repository) -> RootMoved:
-    return RootMoved(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.graves.hex())
+def same_as(ours: Repository) -> RootChangedEvent:
+    return RootChangedEvent(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.graves.hex())
 
 
 async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(
