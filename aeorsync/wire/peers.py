@@ -221,7 +221,7 @@ class RootChangedEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     graves_hash: str = ""  # with `via`, the hex root of its tombstone tree
 
 
-class ClockTold(msgspec.Struct, frozen=True):
+class ClockReadings(msgspec.Struct, frozen=True):
     """Two readings of the sender's clock."""
 
     intent_time: int  # when the heartbeat was due
@@ -232,7 +232,7 @@ class ClockTold(msgspec.Struct, frozen=True):
 class Heartbeat(msgspec.Struct, frozen=True):
     """The event ``heartbeat``, sent every 15 s."""
 
-    clock: ClockTold
+    clock: ClockReadings
 
 
 class PeerTerms(

@@ -26,7 +26,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
 from aeorsync.wire.headers import MAX_HEARTBEAT_S, HEARTBEAT_HEADER, read_heartbeat_interval
-from aeorsync.wire.peers import ClockTold, Heartbeat
+from aeorsync.wire.peers import ClockReadings, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0
 ACCESS_CHECK_INTERVAL_S = 4.0
@@ -168,7 +168,7 @@ class StreamWatcher:
     def _make_heartbeat(self, late_s: float) -> Heartbeat:
         node = self._call.node
         now_ms = node.wall.now_ms()
-        return Heartbeat(ClockTold(now_ms - int(late_s * 1000), now_ms, node.member.node_id))
+        return Heartbeat(ClockReadings(now_ms - int(late_s * 1000), now_ms, node.member.node_id))
 
 
 def _may_affect_permissions(batch: Batch[Committed]) -> bool:

@@ -17,7 +17,7 @@ from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.remote import connection
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import ClockTold, Heartbeat, PeerTerms, RootChangedEvent
+from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerTerms, RootChangedEvent
 from tests.cluster.pairs import NOW, B, C, Network, arrived, linked, settled, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -30,7 +30,7 @@ BUSY = (503, b'{"error":"busy"}')
 async def beat(peer: FakePeer) -> None:
     """Send a heartbeat with an unexpected time, and wait for the probe that follows."""
     probes = peer.count("/sync/clock")
-    peer.tell("heartbeat", Heartbeat(ClockTold(1, 2, 2)))
+    peer.tell("heartbeat", Heartbeat(ClockReadings(1, 2, 2)))
     await until(lambda: peer.count("/sync/clock") > probes)
 
 
@@ -223,7 +223,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
     async def probes(beats: int) -> int:
         peer.requests.clear()
         for _ in range(beats):
-            peer.tell("heartbeat", Heartbeat(ClockTold(0, peer.clock_ms(), 2)))
+            peer.tell("heartbeat", Heartbeat(ClockReadings(0, peer.clock_ms(), 2)))
             await link.wait_for_pull()
         return peer.count("/sync/clock")
 
