@@ -31,7 +31,7 @@ from aeorsync.storage.records.sync_history import (
     CycleRow,
     CycleSums,
 )
-from aeorsync.wire.peers import PeerPatch, PeerTerms
+from aeorsync.wire.peers import PeerPatch, PeerSettings
 
 _PORTS: Final = {"http": 80, "https": 443}
 _ROWS: Final = 50
@@ -371,7 +371,7 @@ async def add_node(call: Call) -> Json[Outcome]:
     member, address = call.node.member, expand_address(request.address)
     known = await _find_peer_id(call.node, request.name)
     if known is None:
-        await member.add_peer(address, PeerTerms(label=request.name, enabled=request.enabled))
+        await member.add_peer(address, PeerSettings(label=request.name, enabled=request.enabled))
     else:
         await member.change_peer(known, PeerPatch(address=address, enabled=request.enabled))
     return json_response(Outcome("success", "Peer added successfully"))

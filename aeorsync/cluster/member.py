@@ -75,9 +75,9 @@ from aeorsync.storage.records.members import Membership
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.records.roles import NO_ROLE_SETTINGS, RoleSettings
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 
-NO_TERMS: Final = PeerTerms()
+NO_TERMS: Final = PeerSettings()
 DEFAULTS: Final = LinkDefaults()
 _log = get_logger(__name__)
 
@@ -227,7 +227,7 @@ class Member:
             link.wake()
 
     async def add_peer(
-        self, address: str, terms: PeerTerms = NO_TERMS, node_id: int | None = None
+        self, address: str, terms: PeerSettings = NO_TERMS, node_id: int | None = None
     ) -> PeerState:
         """Add a link to the node at an address, or update the address of its existing link.
 
@@ -260,7 +260,7 @@ class Member:
 
         await asyncio.gather(*map(add, addresses))
 
-    async def change_peer(self, node_id: int, terms: PeerTerms) -> PeerState:
+    async def change_peer(self, node_id: int, terms: PeerSettings) -> PeerState:
         """Change the settings of a link atomically; durable on return.
 
         Settings that need no new connection take effect by the next cycle. Wider filters fetch the
@@ -278,7 +278,7 @@ class Member:
         """Return the id of the cluster node at an address; None if no node responds."""
         return await fetch_node_id(self._context, address)
 
-    async def change_peer_on_both_ends(self, node_id: int, terms: PeerTerms) -> PeerState:
+    async def change_peer_on_both_ends(self, node_id: int, terms: PeerSettings) -> PeerState:
         """Change the settings of a link, and update its direction on the peer as well.
 
         If the peer does not respond, nothing is changed.
@@ -292,14 +292,14 @@ class Member:
                 await remote.close()
         return await self.change_peer(node_id, terms)
 
-    async def admit(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
+    async def admit(self, address: str, terms: PeerSettings, node_id: int | None) -> PeerState:
         """Link to a node that joined through this node, or through which this node joined."""
         if node_id is not None:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
 
     async def admit_joining_node(
-        self, address: str, terms: PeerTerms, node_id: int | None
+        self, address: str, terms: PeerSettings, node_id: int | None
     ) -> PeerState:
         """Call `admit` for a node that is joining through this node."""
         members = await self.roster.present()

@@ -61,7 +61,7 @@ from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
 from aeorsync.server.open_data import OpenedData, join_existing, request_admission
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
+from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerSettings
 
 _JOIN_TOKEN_LIFETIME_S: Final = 60
 """Lifetime of the token with which the other node may join this cluster."""
@@ -234,7 +234,7 @@ class Joiner:
 
     @asynccontextmanager
     async def _provisional_peer_connection(
-        self, address: str, terms: PeerTerms, node_id: int
+        self, address: str, terms: PeerSettings, node_id: int
     ) -> AsyncIterator[None]:
         """Store a peer connection's settings before the join, and roll back on a refusal.
 
@@ -263,9 +263,9 @@ class Joiner:
             raise
 
 
-def _requested_peer_settings(request: JoiningRequest) -> PeerTerms:
+def _requested_peer_settings(request: JoiningRequest) -> PeerSettings:
     """Return the peer connection settings in a request."""
-    return PeerTerms(**{name: getattr(request, name) for name in PeerTerms.__struct_fields__})
+    return PeerSettings(**{name: getattr(request, name) for name in PeerSettings.__struct_fields__})
 
 
 async def _wait_until_ready(remote: PeerClient) -> None:

@@ -31,7 +31,7 @@ from aeorsync.storage.store.database import REMEDY
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import LockedError
 from aeorsync.storage.store.packs import MAGIC
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 
 DATA_LOCKED = 4
 DATA_UNUSABLE = 5
@@ -69,7 +69,7 @@ class GrantedJoin(msgspec.Struct, frozen=True):
     # The URL that `--join` specified when the node joined at run time. Later starts with the same
     # URL do not rejoin that cluster.
     settled: str | None = None
-    terms: PeerTerms = PeerTerms()  # settings of the peer connection
+    terms: PeerSettings = PeerSettings()  # settings of the peer connection
     left: tuple[int, ...] = ()  # members of a cluster that the joined cluster has left
 
 

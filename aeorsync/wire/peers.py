@@ -6,7 +6,7 @@ comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
 reporting sync cycles     `CyclesTold`, `CycleTold`, `Taken`, `CyclesNoted`
 ``GET /sync/events``      `HelloEvent`, `RootChangedEvent`, `Heartbeat`
-connection settings       `PeerTerms`, `PeerRequest`, `PeerPatch`
+connection settings       `PeerSettings`, `PeerRequest`, `PeerPatch`
 removing a connection     `LeaveRequest`, `LeaveReply`
 """
 
@@ -235,7 +235,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
     clock: ClockReadings
 
 
-class PeerTerms(
+class PeerSettings(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
     """The settings of a peer connection. Omitted settings are unchanged.
@@ -269,7 +269,7 @@ class PeerTerms(
     start_time: str | int | msgspec.UnsetType | None = msgspec.UNSET
 
 
-class PeerRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
+class PeerRequest(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):
     """A request to add a peer connection.
 
     Attributes:
@@ -281,7 +281,7 @@ class PeerRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
     node_id: NodeId | None = None
 
 
-class PeerPatch(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
+class PeerPatch(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):
     """Changes to a peer connection. Omitted fields are unchanged, and null resets a field.
 
     Attributes:
@@ -291,7 +291,7 @@ class PeerPatch(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
     address: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class JoiningRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
+class JoiningRequest(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):
     """A request to join a cluster through one of its nodes, with the connection's settings.
 
     Attributes:

@@ -31,7 +31,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 from tests.support.clock import FakeClock
 from tests.support.cycles import context
 from tests.support.loops import beside, until
@@ -131,7 +131,7 @@ class Network:
 
 async def add(member: Member, address: str, **terms: Any) -> None:
     """Add a peer and wait for the first pull."""
-    await member.add_peer(address, PeerTerms(**terms))
+    await member.add_peer(address, PeerSettings(**terms))
     await until(lambda: any(one.last_sync_at for one in member.peers() if one.address == address))
 
 

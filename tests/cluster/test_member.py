@@ -14,7 +14,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, arrived, settled, state
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -28,7 +28,7 @@ async def test_added_peer_is_pulled_from_also_after_a_restart(
 ) -> None:
     put(peer.repository, "/a/1", b"one")
     async with network.member() as member:
-        added = await member.add_peer("http://B:1/", PeerTerms(label="west", sync_paths=["/a"]))
+        added = await member.add_peer("http://B:1/", PeerSettings(label="west", sync_paths=["/a"]))
         assert (added.node_id, added.address, added.label) == (2, B, "west")
         assert (added.state, added.sync_paths) == ("disconnected", ("/a", "/a/**"))
         await arrived(ours, "/a/1")
@@ -77,8 +77,8 @@ async def test_adding_a_peer_again_changes_only_the_given_settings(
     ours: Repository, network: Network
 ) -> None:
     async with network.member() as member:
-        await member.add_peer(B, PeerTerms(direction="pull", enabled=False, sync_paths=["/a/**"]))
-        await member.add_peer(B, PeerTerms(label="west"))
+        await member.add_peer(B, PeerSettings(direction="pull", enabled=False, sync_paths=["/a/**"]))
+        await member.add_peer(B, PeerSettings(label="west"))
         again = await member.add_peer("http://B:1/")
         assert (again.node_id, again.direction, again.label) == (2, Direction.PULL, "west")
         assert (again.enabled, again.state, again.reason) == (False, "disconnected", "paused")
@@ -99,11 +99,11 @@ async def test_node_cannot_be_added_as_its_own_peer(peer: FakePeer, network: Net
 
 @pytest.mark.parametrize(
     ("address", "terms"),
-    [("b:1", PeerTerms()), (B, PeerTerms(label="a\nb")), (B, PeerTerms(sync_paths=["["]))],
+    [("b:1", PeerSettings()), (B, PeerSettings(label="a\nb")), (B, PeerSettings(sync_paths=["["]))],
     ids=["address", "label", "filter"],
 )
 async def test_invalid_peer_settings_are_rejected_before_any_request(
-    network: Network, address: str, terms: PeerTerms
+    network: Network, address: str, terms: PeerSettings
 ) -> None:
     async with network.member() as member:
         with pytest.raises(BadRequestError):
@@ -158,7 +158,7 @@ async def test_changing_filters_or_limits_does_not_reconnect(
         await add(member, B, sync_paths=["/p/**"])
         await until(lambda: peer.listeners)
         stream = peer.listeners[0]
-        terms = PeerTerms(sync_paths=None, label="b", bandwidth_limit=9999, compression="none")
+        terms = PeerSettings(sync_paths=None, label="b", bandwidth_limit=9999, compression="none")
         changed = await member.change_peer(2, terms)
         assert (changed.label, changed.sync_paths, changed.bandwidth_limit) == ("b", None, 9999)
         await arrived(ours, "/q/b")
@@ -172,7 +172,7 @@ async def test_one_invalid_setting_rejects_the_whole_change(
 ) -> None:
     async with network.member(B) as member:
         with pytest.raises(BadRequestError):
-            await member.change_peer(2, PeerTerms(label="new", direction="sideways"))
+            await member.change_peer(2, PeerSettings(label="new", direction="sideways"))
         assert state(member).label is LinkStore(ours).links()[0].label is None
 
 
@@ -180,7 +180,7 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:
-        paused = await member.change_peer(2, PeerTerms(enabled=False))
+        paused = await member.change_peer(2, PeerSettings(enabled=False))
         assert (paused.state, paused.reason, peer.listeners) == ("disconnected", "paused", [])
     put(peer.repository, "/a", b"one")
     peer.requests.clear()
@@ -189,10 +189,10 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
         report = await member.trigger(force_activate=True)
         assert [skipped.reason for skipped in report.skipped] == ["paused"]
         assert (report.results, report.forced_active, peer.requests) == ((), (), [])
-        await member.change_peer(2, PeerTerms(enabled=True))
+        await member.change_peer(2, PeerSettings(enabled=True))
         await arrived(ours, "/a")
         with pytest.raises(NotFoundError):
-            await member.change_peer(99, PeerTerms(enabled=True))
+            await member.change_peer(99, PeerSettings(enabled=True))
 
 
 async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycle(
@@ -204,9 +204,9 @@ async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycl
         member.wake(2)
         await until(lambda: member.stop_cycles(2))
         await until(lambda: state(member).sync_status.last_error)
-        await member.change_peer(2, PeerTerms(enabled=False))
+        await member.change_peer(2, PeerSettings(enabled=False))
         peer.hang = set()
-        await member.change_peer(2, PeerTerms(enabled=True))
+        await member.change_peer(2, PeerSettings(enabled=True))
         await arrived(ours, "/a")
 
 
@@ -307,7 +307,7 @@ async def test_trigger_times_out(
 
 async def test_trigger_skips_push_only_peers(peer: FakePeer, network: Network) -> None:
     async with network.member() as member:
-        await member.add_peer(B, PeerTerms(direction="push"))
+        await member.add_peer(B, PeerSettings(direction="push"))
         await until(lambda: state(member).state == "active")
         report = await member.trigger(force_activate=True)
     assert [one.reason for one in report.skipped] == ["nothing is pulled: its direction is push"]

@@ -56,7 +56,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.records.sync_history import CycleSums
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.dates import format_date
-from aeorsync.wire.peers import JoiningRequest, PeerTerms
+from aeorsync.wire.peers import JoiningRequest, PeerSettings
 
 Work = Callable[[Call, Any], Awaitable[object]]
 AnyRoute: TypeAlias = str | Route
@@ -90,7 +90,7 @@ async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
     """Update a node's subscriptions, or add the node if it is unknown."""
     known = await find_node(call, _name(order))
     link = None if known is None else link_to(call.node, known)
-    terms = PeerTerms()
+    terms = PeerSettings()
     if link is None or order.subscriptions is not None:
         before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
         wanted = order.subscriptions
@@ -132,7 +132,7 @@ async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
     return Done(f"Cluster {text} configured.", [*failed])
 
 
-async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int:
+async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> int:
     """Connect to a node and return its ID. A node without a cluster joins this cluster."""
     node, name = call.node, _name(order)
     revoked = [parse_serial(one) for one in order.revoked_certificates]
@@ -425,14 +425,14 @@ def link_to(node: Node, node_id: int) -> PeerState | None:
 # Subscriptions
 
 
-def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
+def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerSettings:
     """Convert subscriptions to peer connection settings. None means everything.
 
     A peer connection has one list of globs and one direction, so all subscriptions must have the
     same direction.
     """
     if subscriptions is None:
-        return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
+        return PeerSettings(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
     directions = {_DIRECTION_BY_FLAGS.get((one.subscribe, one.publish)) for one in subscriptions}
     if not directions or None in directions:
         raise BadRequestError(
@@ -445,7 +445,7 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
             " changed"
         )
     direction = directions.pop() or Direction.BOTH
-    return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=direction.value)
+    return PeerSettings(sync_paths=[*map(_glob, subscriptions)], direction=direction.value)
 
 
 def to_subscriptions(

@@ -15,9 +15,9 @@ from aeorsync.core.globs import escape, is_literal_path, literal_prefix
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 
-T = TypeVar("T", bound=PeerTerms)
+T = TypeVar("T", bound=PeerSettings)
 
 
 def with_stored_paths(repository: Repository, terms: T) -> T:

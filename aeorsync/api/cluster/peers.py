@@ -49,7 +49,7 @@ from aeorsync.wire.peers import (
     LeaveRequest,
     PeerPatch,
     PeerRequest,
-    PeerTerms,
+    PeerSettings,
     WakeReply,
     WakeRequest,
 )
@@ -191,7 +191,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
         raise BadRequestError("node_url is missing")
     if name := Query.from_call(call).text("name"):
         await _reject_duplicate_name(node, name, request.node_id)
-    terms = PeerTerms(label=request.label or UNSET)
+    terms = PeerSettings(label=request.label or UNSET)
     peer = await node.member.admit_joining_node(request.node_url, terms, request.node_id)
     key_id = None if call.caller.key_id is None else str(call.caller.key_id)
     record = JoinRecord(

@@ -26,7 +26,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import TEXT, Notes, msgpack_encoding
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 
 _LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
@@ -424,7 +424,7 @@ class LinkDefaults:
     replace_after_s: float = 600.0
 
 
-def parse_peer_settings(terms: PeerTerms, now_ms: int) -> dict[str, object]:
+def parse_peer_settings(terms: PeerSettings, now_ms: int) -> dict[str, object]:
     """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
 
     An invalid value raises a BadRequestError that lists the allowed values.

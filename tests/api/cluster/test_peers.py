@@ -25,7 +25,7 @@ from aeorsync.errors import NotFoundError
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 from tests.api.conftest import KEY, Browser, NoMember, Start, client_of
 from tests.support.repositories import put
 
@@ -61,7 +61,7 @@ class FakeMember:
         return list(self.links.values())
 
     async def add_peer(
-        self, address: str, terms: PeerTerms, node_id: int | None = None
+        self, address: str, terms: PeerSettings, node_id: int | None = None
     ) -> PeerState:
         changes = parse_peer_settings(terms, 0)
         self.asked.append(changes)
@@ -70,11 +70,11 @@ class FakeMember:
         return self.links.setdefault(node_id, peer)
 
     async def admit_joining_node(
-        self, address: str, terms: PeerTerms, node_id: int | None
+        self, address: str, terms: PeerSettings, node_id: int | None
     ) -> PeerState:
         return await self.add_peer(address, terms, node_id)
 
-    async def change_peer(self, node_id: int, terms: PeerTerms) -> PeerState:
+    async def change_peer(self, node_id: int, terms: PeerSettings) -> PeerState:
         self.asked.append(parse_peer_settings(terms, 0))
         if node_id not in self.links:
             raise NotFoundError("no such peer")

@@ -15,7 +15,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_facts import NODES, NodeFacts
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import B, C, Network
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -119,9 +119,9 @@ async def test_filter_that_splits_the_mesh_removes_only_automatic_connections(
     say(ours, 3, addresses=(C,))
     async with network.member(B, facts=ME) as member:
         await has_links(member, {2: False, 3: True})
-        await member.change_peer(2, PeerTerms(excludes=["/private"]))
+        await member.change_peer(2, PeerSettings(excludes=["/private"]))
         await has_links(member, {2: False})
-        await member.change_peer(2, PeerTerms(excludes=None))
+        await member.change_peer(2, PeerSettings(excludes=None))
         await has_links(member, {2: False, 3: True})
 
 

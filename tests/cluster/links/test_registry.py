@@ -9,7 +9,7 @@ from aeorsync.cluster.peers.records import LinkStore, PeerState
 from aeorsync.errors import ConflictError
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import PeerPatch, PeerTerms
+from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import B, C, Network, add, state
 from tests.support.clock import FakeClock
 from tests.support.loops import until
@@ -53,7 +53,7 @@ async def test_address_added_while_offline_merges_with_the_peer_that_responds(
         await add(member, B, label="b")
         peer.down = True
         await peer.hang_up()
-        await member.add_peer(NEW, PeerTerms(bandwidth_limit=9))
+        await member.add_peer(NEW, PeerSettings(bandwidth_limit=9))
         assert len(member.peers()) == 2
         network.peers, peer.down = {NEW: peer}, False
         await until(lambda: len(member.peers()) == 1 and is_at(member, 2, NEW))

@@ -17,7 +17,7 @@ from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.remote import connection
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerTerms, RootChangedEvent
+from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
 from tests.cluster.pairs import NOW, B, C, Network, arrived, linked, settled, status
 from tests.support.loops import until
 from tests.support.peer import FakePeer
@@ -347,7 +347,7 @@ async def test_closed_connection_reports_no_changes(third: FakePeer, network: Ne
         link = member.links.by_node_id(3)
         third.tell(data=UNKNOWN)
         await asyncio.sleep(0.02)
-        await member.change_peer(3, PeerTerms(enabled=False))
+        await member.change_peer(3, PeerSettings(enabled=False))
         link.changes_reported.clear()
         await asyncio.sleep(0.2)
         assert not link.changes_reported.is_set()

@@ -18,7 +18,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH
-from aeorsync.wire.peers import PeerPatch, PeerTerms
+from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import NOW
 
 
@@ -38,7 +38,7 @@ def test_labels_and_filters_are_bounded() -> None:
 
 
 def test_omitted_settings_are_unchanged_and_null_clears_them() -> None:
-    assert parse_peer_settings(PeerTerms(), NOW) == {}
+    assert parse_peer_settings(PeerSettings(), NOW) == {}
     taken_back = parse_peer_settings(PeerPatch(label=None, sync_paths=None, excludes=[]), NOW)
     assert taken_back == {"label": None, "sync_paths": None, "excludes": None}
 
@@ -58,13 +58,13 @@ def test_setting_strings_are_parsed_and_normalized() -> None:
 @pytest.mark.parametrize(
     ("terms", "told"),
     [
-        (PeerTerms(direction="Both"), "both, pull, push"),
-        (PeerTerms(compression=""), "zstd, gzip, none"),
-        (PeerTerms(bandwidth_limit=MAX_BANDWIDTH + 1), str(MAX_BANDWIDTH)),
+        (PeerSettings(direction="Both"), "both, pull, push"),
+        (PeerSettings(compression=""), "zstd, gzip, none"),
+        (PeerSettings(bandwidth_limit=MAX_BANDWIDTH + 1), str(MAX_BANDWIDTH)),
         (PeerPatch(address="b:1"), "address"),
     ],
 )
-def test_invalid_setting_error_lists_the_allowed_values(terms: PeerTerms, told: str) -> None:
+def test_invalid_setting_error_lists_the_allowed_values(terms: PeerSettings, told: str) -> None:
     with pytest.raises(BadRequestError, match=told):
         parse_peer_settings(terms, NOW)
 

@@ -23,7 +23,7 @@ from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
-from aeorsync.wire.peers import PeerTerms
+from aeorsync.wire.peers import PeerSettings
 from tests.tools.simulation.acts import step
 from tests.tools.simulation.checking import check
 from tests.tools.simulation.disk import CrashedError
@@ -39,7 +39,7 @@ HEALED_S: Final = 4 * 3600.0
 _LOOK_S: Final = 15.0
 _COMPARING: Final = ("/sync/diff", "/sync/nodes")
 _DATA: Final = (*_COMPARING, "/sync/chunks", "/sync/offer", "/sync/offer/chunks")
-_PLAIN: Final = PeerTerms(sync_paths=[], excludes=[], direction="both", enabled=True)
+_PLAIN: Final = PeerSettings(sync_paths=[], excludes=[], direction="both", enabled=True)
 WHOLE: dict[str, StepRun] = {}
 
 
@@ -81,7 +81,7 @@ class Whole(Small):
         loop.may_run = self._may_run
         loop.set_task_factory(self._make_task)  # type: ignore[arg-type]  # made by 3.11 with a context
         super().__init__(schedule, LoopWorld(loop))
-        self.links: dict[tuple[int, int], PeerTerms] = {}
+        self.links: dict[tuple[int, int], PeerSettings] = {}
         self.said_of: set[str] = set()
         self.answered: list[tuple[bytes, Version]] = []
 
@@ -316,7 +316,7 @@ class Whole(Small):
             work = self.as_node(live.place, live.asked(call))
             await asyncio.wait([work], timeout=5)
 
-    async def set_link(self, a: int, b: int, terms: PeerTerms) -> None:
+    async def set_link(self, a: int, b: int, terms: PeerSettings) -> None:
         """Link one node to another, or change what is said of the link."""
         node, other = self.node(a), self.node(b)
         if node is not other:
@@ -325,7 +325,7 @@ class Whole(Small):
             )
 
 
-async def _linked(member: Member, at: str, node_id: int, terms: PeerTerms) -> None:
+async def _linked(member: Member, at: str, node_id: int, terms: PeerSettings) -> None:
     await member.add_peer(at, node_id=node_id)
     await member.change_peer(node_id, terms)
 
@@ -339,15 +339,15 @@ async def _pass(_: Whole, seconds: float) -> None:
 @step("tie", WHOLE)
 async def _tie(run: Whole, a: int, b: int) -> None:
     """One node is linked to another."""
-    run.links[a, b] = PeerTerms()
-    await run.set_link(a, b, PeerTerms())
+    run.links[a, b] = PeerSettings()
+    await run.set_link(a, b, PeerSettings())
 
 
 @step("terms", WHOLE)
 async def _terms(run: Whole, a: int, b: int, terms: dict[str, Any]) -> None:
     """A link is changed."""
     if (a, b) in run.links:
-        await run.set_link(a, b, msgspec.convert(terms, PeerTerms))
+        await run.set_link(a, b, msgspec.convert(terms, PeerSettings))
 
 
 @step("say", WHOLE)
