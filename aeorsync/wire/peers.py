@@ -18,7 +18,7 @@ from msgspec import Meta
 from aeorsync.wire.limits import MAX_CYCLES, MAX_MEMBERS
 from aeorsync.wire.sync import NodeId
 
-Count = Annotated[int, Meta(ge=0, le=1 << 43)]
+CycleCounter = Annotated[int, Meta(ge=0, le=1 << 43)]
 """A counter of a cycle; the sum over a whole history fits into 63 bits."""
 
 
@@ -138,10 +138,10 @@ class CycleTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
     """
 
     direction: Literal["pull", "push"]
-    duration_ms: Count
-    files: Count = 0
-    skipped: Count = 0
-    bytes: Count = 0
+    duration_ms: CycleCounter
+    files: CycleCounter = 0
+    skipped: CycleCounter = 0
+    bytes: CycleCounter = 0
     error: str | None = None
 
 
