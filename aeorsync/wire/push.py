@@ -9,7 +9,7 @@ Requests are framed (`wire.framing`), and responses are JSON.
 import msgspec
 
 from aeorsync.wire.peers import Standing
-from aeorsync.wire.sync import NodeId, SaidFilters
+from aeorsync.wire.sync import NodeId, ConfiguredFilters
 
 
 class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,10 +28,10 @@ class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):
     # Globs of the paths that it excludes; None for no exclusions.
     excludes: tuple[str, ...] | None = None
     kept_back: bool = False  # whether it left out changes because of these globs
-    said_filters: SaidFilters | None = None  # as in `wire.sync.DiffHeader`
+    said_filters: ConfiguredFilters | None = None  # as in `wire.sync.DiffHeader`
 
     @property
-    def link_filters(self) -> SaidFilters:
+    def link_filters(self) -> ConfiguredFilters:
         """The globs that users configured for the peer connection."""
         return self.said_filters or (self.sync_paths, self.excludes)
 

@@ -69,7 +69,7 @@ class DiffRequest(
     virtual_time: int | None = None
 
 
-SaidFilters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
+ConfiguredFilters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
 
 
 class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -87,10 +87,10 @@ class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):
     kept_back: bool = False  # whether changes were left out because of these globs
     # The globs that users configured for the peer connection, as a pair of the same form; None if
     # that is all of them. The other globs come from the node's write access.
-    said_filters: SaidFilters | None = None
+    said_filters: ConfiguredFilters | None = None
 
     @property
-    def link_filters(self) -> SaidFilters:
+    def link_filters(self) -> ConfiguredFilters:
         """The globs that users configured for the peer connection."""
         return self.said_filters or (self.sync_paths, self.excludes)
 
