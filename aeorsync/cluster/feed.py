@@ -47,7 +47,7 @@ from aeorsync.storage.tree.snapshot_records import (
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire import framing
 from aeorsync.wire.limits import KIB, MIB
-from aeorsync.wire.sync import Item, pack
+from aeorsync.wire.sync import KeyedEntry, pack
 
 PAGE_ITEMS: Final = 4_000
 PAGE_BYTES: Final = 8 * MIB
@@ -298,7 +298,7 @@ def has_relevant_changes(batch: Batch[Committed], asker: int, given: PeerScope =
 class Page(msgspec.Struct, frozen=True):
     """One page of changes."""
 
-    items: list[Item]
+    items: list[KeyedEntry]
     cursor: Cursor  # the reader's cursor after it has applied the page
     has_more: bool
     head: Head
@@ -322,7 +322,7 @@ def read_page(
     files of a page total at most ``max_content`` bytes, unless the page has a single file. The
     request can be retried after a StaleError.
     """
-    items: list[Item] = []
+    items: list[KeyedEntry] = []
     fresh: list[Content] = []
     size = content = 0
     kept_back = False
@@ -349,7 +349,7 @@ def read_page(
     return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
 
 
-def entry_frames(items: list[Item]) -> list[bytes]:
+def entry_frames(items: list[KeyedEntry]) -> list[bytes]:
     """Return the ENTRIES frames that carry some items."""
     frames: list[bytes] = []
     first = size = 0
@@ -363,7 +363,7 @@ def entry_frames(items: list[Item]) -> list[bytes]:
     return frames
 
 
-def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]:
+def chunks_in_scope(repository: Repository, items: Iterable[KeyedEntry]) -> set[bytes]:
     """Return the ids of all chunks of the files in some entries. Blocking."""
     versions = (version for _, data in items for version in decode_entry(data).versions)
     files = set(contents_of(versions))

@@ -396,7 +396,7 @@ class Offer:
     """One page as it was sent."""
 
     header: OfferHeader
-    parts: Sequence[bytes]  # msgpack arrays of `wire.sync.Item`, not decoded yet
+    parts: Sequence[bytes]  # msgpack arrays of `wire.sync.KeyedEntry`, not decoded yet
     missing: Collection[bytes] = ()  # ids of requested chunks that the sender does not have
 
 

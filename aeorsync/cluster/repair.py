@@ -44,7 +44,7 @@ from aeorsync.remote.peer import TreeNodesResponse
 from aeorsync.runtime import bridge
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.sync import Item, pack
+from aeorsync.wire.sync import KeyedEntry, pack
 
 BATCH: Final = 128
 """Tree nodes per request."""
@@ -201,9 +201,9 @@ class _Repair:
             for descent, tree in self._descents_with_trees(view):
                 self._filter_differences(descent.begin(tree))
 
-    def _compare(self, response: TreeNodesResponse) -> list[Item]:
+    def _compare(self, response: TreeNodesResponse) -> list[KeyedEntry]:
         """Process the tree nodes of a response; return the peer's entries that differ."""
-        found: list[Item] = []
+        found: list[KeyedEntry] = []
         with self.context.repository.view() as view:
             for descent, tree in self._descents_with_trees(view):
                 for name in filter(descent.wants, response.missing):
@@ -217,10 +217,10 @@ class _Repair:
                             raise BadRequestError(text + error.message) from error
         return found
 
-    def _filter_differences(self, differences: Iterator[Difference]) -> list[Item]:
+    def _filter_differences(self, differences: Iterator[Difference]) -> list[KeyedEntry]:
         """Return the peer's entries among the differences that match the filters."""
         wanted = self.context.link.filter
-        found: list[Item] = []
+        found: list[KeyedEntry] = []
         for key, ours, theirs in differences:
             self.report.compared += 1
             if is_wanted(wanted, key):
@@ -231,7 +231,7 @@ class _Repair:
 
     # Applying the differences
 
-    async def _apply_entries(self, items: list[Item]) -> None:
+    async def _apply_entries(self, items: list[KeyedEntry]) -> None:
         repository = self.context.repository
         plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)

@@ -101,7 +101,7 @@ class DiffPage(msgspec.Struct, frozen=True):
     """One page of the changes of a peer."""
 
     header: DiffHeader
-    parts: list[bytes]  # msgpack arrays of `wire.sync.Item`, not decoded yet
+    parts: list[bytes]  # msgpack arrays of `wire.sync.KeyedEntry`, not decoded yet
     end: DiffEnd
     chunks: list[Chunk] = []  # chunks of inline files, not checked against their ids yet
 

@@ -3,7 +3,7 @@
 JSON bodies are those of AeorDB 0.9.5 with additional fields, which AeorDB nodes do not send.
 aeorsync nodes request frames (`wire.framing`) with ``Accept: application/vnd.aeorsync.frames``.
 
-    /sync/diff      HEADER `DiffHeader`, ENTRIES list[`Item`]..., END `DiffEnd`
+    /sync/diff      HEADER `DiffHeader`, ENTRIES list[`KeyedEntry`]..., END `DiffEnd`
     /sync/chunks    HEADER {}, CHUNK..., MISSING, END {}
 
 Hashes and roots are hex in JSON and in maps, and raw bytes elsewhere. Times are milliseconds since
@@ -23,7 +23,7 @@ CHUNKS_HEADER = "X-AeorSync-Chunks"
 """How ``POST /sync/chunks`` reads chunks for frames. ``checked`` verifies them before sending.
 ``held`` verifies them too, and does not fetch missing chunks from other nodes. ``own`` neither
 verifies nor fetches."""
-Item = tuple[bytes, bytes]
+KeyedEntry = tuple[bytes, bytes]
 """(tree key, entry bytes as stored)"""
 NodeId = Annotated[int, msgspec.Meta(ge=1, le=(1 << 63) - 1)]
 
@@ -396,7 +396,7 @@ class ChunksReply(msgspec.Struct, frozen=True):
 # Payloads of frames
 
 
-def pack(value: msgspec.Struct | list[Item] | dict[str, str]) -> bytes:
+def pack(value: msgspec.Struct | list[KeyedEntry] | dict[str, str]) -> bytes:
     """Return the msgpack payload of a frame."""
     return _pack(value)
 

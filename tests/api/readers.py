@@ -21,7 +21,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder
 from aeorsync.wire.framing import Kind as Frame
-from aeorsync.wire.sync import DiffEnd, DiffHeader, DiffReply, DiffRequest, Item
+from aeorsync.wire.sync import DiffEnd, DiffHeader, DiffReply, DiffRequest, KeyedEntry
 
 SECRET = b"s" * 32
 PATHS = ["/a", "/b", "/d", "/d/x", "/d/y", "/.aeordb-system/k"]
@@ -149,16 +149,16 @@ class FrameReader:
             pass
 
 
-def read_frames(body: bytes) -> tuple[DiffHeader, list[Item], DiffEnd]:
+def read_frames(body: bytes) -> tuple[DiffHeader, list[KeyedEntry], DiffEnd]:
     """Split a response into its header, items and end frame."""
     decoder = Decoder()
     frames = decoder.feed(body)
     decoder.finish()
     assert [frame.kind for frame in frames][:: len(frames) - 1] == [Frame.HEADER, Frame.END]
-    items: list[Item] = []
+    items: list[KeyedEntry] = []
     for frame in frames[1:-1]:
         assert frame.kind == Frame.ENTRIES
-        items += msgspec.msgpack.decode(frame.payload, type=list[Item])
+        items += msgspec.msgpack.decode(frame.payload, type=list[KeyedEntry])
     return (
         msgspec.msgpack.decode(frames[0].payload, type=DiffHeader),
         items,

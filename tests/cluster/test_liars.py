@@ -23,7 +23,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE
-from aeorsync.wire.sync import Item, pack
+from aeorsync.wire.sync import KeyedEntry, pack
 from tests.cluster.pairs import NOW, content_of, ids_of, recorded
 from tests.support.cycles import cycle, noise, put_large
 from tests.support.peer import FakePeer
@@ -59,7 +59,7 @@ def version(text: bytes = b"bad", **changes: object) -> Version:
     return replace(sound, **changes)
 
 
-def item(key: bytes = b"bad", text: bytes = b"bad", **changes: object) -> Item:
+def item(key: bytes = b"bad", text: bytes = b"bad", **changes: object) -> KeyedEntry:
     return key, encode_entry(Entry((version(text, **changes),)))
 
 
@@ -67,13 +67,13 @@ def content(**changes: object) -> Content:
     return replace(version().content, **changes)
 
 
-def tell(liar: FakePeer, *lies: Item) -> None:
+def tell(liar: FakePeer, *lies: KeyedEntry) -> None:
     """Make the peer send invalid entries around the valid ones, and store their content."""
     liar.repository.store_bytes(b"bad")
     liar.items = lambda items: [*lies, *items, *lies]
 
 
-LIES: dict[str, Item] = {
+LIES: dict[str, KeyedEntry] = {
     "a path that leads up": item(b"..\0etc\0passwd"),
     "a path that leads up further down": item(b"a\0..\0b"),
     "a path that leads up when decoded again": item(b"%2e%2e"),
@@ -115,7 +115,7 @@ LIES: dict[str, Item] = {
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
 def test_invalid_entry_is_a_problem_and_the_others_are_applied(
-    ours: Repository, theirs: Repository, liar: FakePeer, lie: Item
+    ours: Repository, theirs: Repository, liar: FakePeer, lie: KeyedEntry
 ) -> None:
     tell(liar, lie)
     report = cycle(ours, liar)
@@ -126,7 +126,7 @@ def test_invalid_entry_is_a_problem_and_the_others_are_applied(
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
 def test_invalid_entry_is_rejected_even_with_inline_content(
-    ours: Repository, theirs: Repository, peer: FakePeer, lie: Item
+    ours: Repository, theirs: Repository, peer: FakePeer, lie: KeyedEntry
 ) -> None:
     tell(peer, lie)
     small = encode_chunk(chunk_id(b"bad"), Codec.RAW, 3, b"bad")
@@ -356,7 +356,7 @@ mutated = st.tuples(
 @settings(max_examples=50)
 @given(st.lists(st.one_of(entries, mutated), max_size=5), st.binary(max_size=50))
 def test_arbitrary_bytes_become_entries_and_problems_or_a_rejected_page(
-    items: list[Item], part: bytes
+    items: list[KeyedEntry], part: bytes
 ) -> None:
     with closing(memory_repository()) as repository:
         made = make_plan(repository, [msgspec.msgpack.encode(items)])

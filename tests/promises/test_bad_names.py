@@ -18,7 +18,7 @@ from aeorsync.folder.disk import names as local_names
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
 from aeorsync.storage.transfer.importing import import_archive
-from aeorsync.wire.sync import Item
+from aeorsync.wire.sync import KeyedEntry
 from tests.api.conftest import Browser
 from tests.support.cycles import cycle
 from tests.support.peer import FakePeer
@@ -126,7 +126,7 @@ def test_names_in_query_strings_are_accepted_or_rejected_as_specified(call: Brow
     assert wrong(told) == []
 
 
-def item_of(name: Name) -> Item:
+def item_of(name: Name) -> KeyedEntry:
     content = msgspec.structs.replace(
         version().content,
         hash=content_hash(BODY),

@@ -20,7 +20,7 @@ from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReply, HelloEvent, RootChangedEvent, WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferReply
-from aeorsync.wire.sync import DiffEnd, DiffHeader, Item, pack
+from aeorsync.wire.sync import DiffEnd, DiffHeader, KeyedEntry, pack
 from aeorsync.wire.tree_nodes import NodesHeader
 from tests.support.loops import until
 
@@ -93,7 +93,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     down: bool = False
     hang: set[str] = field(default_factory=set)
     withheld: set[bytes] = field(default_factory=set)
-    items: Callable[[list[Item]], list[Item]] = lambda items: items
+    items: Callable[[list[KeyedEntry]], list[KeyedEntry]] = lambda items: items
     chunk: Callable[[StoredChunk], bytes | None] = lambda chunk: encode_chunk(
         chunk.id, Codec(chunk.codec), chunk.size, bytes(chunk.data)
     )

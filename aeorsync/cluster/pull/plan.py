@@ -23,11 +23,11 @@ from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import KIB, MAX_FILE, MAX_PAGE
-from aeorsync.wire.sync import Item
+from aeorsync.wire.sync import KeyedEntry
 
 MAX_RECORD_BYTES: Final = 64 * KIB
 """Maximum size of a system record; a larger file in that namespace belongs to a fork."""
-_decode_items = msgspec.msgpack.Decoder(list[Item]).decode
+_decode_items = msgspec.msgpack.Decoder(list[KeyedEntry]).decode
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -159,7 +159,7 @@ def _is_absent(repository: Repository, content: Content) -> bool:
         return False
 
 
-def _parse_items(part: bytes) -> list[Item]:
+def _parse_items(part: bytes) -> list[KeyedEntry]:
     try:
         return _decode_items(part)
     except DECODE_ERRORS as error:

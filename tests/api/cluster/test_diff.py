@@ -17,7 +17,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.wire import limits
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
-from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, Item
+from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, KeyedEntry
 from tests.api.blob_calls import commit_framed, file, frames_of, names
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames, told
@@ -41,7 +41,7 @@ def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]
 
 def in_frames(
     call: Browser, token: str | None = None, **body: Any
-) -> tuple[DiffHeader, list[Item], DiffEnd]:
+) -> tuple[DiffHeader, list[KeyedEntry], DiffEnd]:
     reply = call("POST", "/sync/diff", json=body, token=token, headers=FRAMES)
     assert reply.headers["content-type"] == FRAMES_TYPE
     return read_frames(reply.content)

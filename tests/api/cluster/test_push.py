@@ -16,7 +16,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
-from aeorsync.wire.sync import Item, pack
+from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.asking import problem
 from tests.api.blob_calls import names
 from tests.api.conftest import Browser, NoMember
@@ -41,7 +41,7 @@ def header(**fields: object) -> bytes:
     return encode(Frame.HEADER, pack(told))
 
 
-def item(path: bytes, text: bytes, **changes: object) -> Item:
+def item(path: bytes, text: bytes, **changes: object) -> KeyedEntry:
     refs = pack_references([(chunk_id(text), len(text))])
     sound = Version(
         kind=int(Kind.FILE),
@@ -60,7 +60,7 @@ def item(path: bytes, text: bytes, **changes: object) -> Item:
     return path, encode_entry(Entry((msgspec.structs.replace(sound, **changes),)))
 
 
-def entries(*items: Item) -> bytes:
+def entries(*items: KeyedEntry) -> bytes:
     return encode(Frame.ENTRIES, pack(list(items)))
 
 
@@ -96,7 +96,7 @@ def test_a_page_is_applied_once_its_chunks_are_here(node: Browser) -> None:
     assert (offer(node, BOTH).json()["applied"], node.repository.head.seq) == (0, seq)
 
 
-BAD: dict[str, Item] = {
+BAD: dict[str, KeyedEntry] = {
     "a path that leads up": item(b"..\0etc", b"bad"),
     "a path that is no text": item(b"\xff", b"bad"),
     "the root": item(b"", b"bad"),
