@@ -12,7 +12,7 @@ import msgspec
 
 MAX_NODES = 1_000
 """Maximum number of tree nodes in one request."""
-ANSWER_BYTES = 6 << 20
+MAX_RESPONSE_BYTES = 6 << 20
 """Size of the tree nodes after which a response ends; the peer requests the rest again."""
 
 

@@ -43,7 +43,7 @@ from aeorsync.wire import framing, limits
 from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HoldingReply, HoldingRequest
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import (
-    ANSWER_BYTES,
+    MAX_RESPONSE_BYTES,
     MAX_NODES,
     NodeData,
     NodesEnd,
@@ -126,7 +126,7 @@ def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
         view = repository.view()
         node.files.comparison_views.put(view)
         return view.head, NodeBodies({}, [], [])
-    found = repository.trees.bodies(names, ANSWER_BYTES)
+    found = repository.trees.bodies(names, MAX_RESPONSE_BYTES)
     large = [name for name, body in found.found.items() if len(body) > _MAX_BODY]
     for name in large:
         del found.found[name]

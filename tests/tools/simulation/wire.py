@@ -33,7 +33,7 @@ from aeorsync.wire.framing import Chunk, Codec, Decoder, Frame, Kind, encode, pa
 from aeorsync.wire.peers import WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferReply
 from aeorsync.wire.sync import DiffEnd, DiffHeader, pack
-from aeorsync.wire.tree_nodes import ANSWER_BYTES, NodesHeader
+from aeorsync.wire.tree_nodes import MAX_RESPONSE_BYTES, NodesHeader
 from tests.tools.simulation.disk import CrashedError, Disk
 
 T = TypeVar("T")
@@ -161,7 +161,7 @@ class Wire:
             raise NotFoundError("a part has no tree")
 
         def answer() -> list[Frame]:
-            found = self._server.trees.bodies(list(names), ANSWER_BYTES)
+            found = self._server.trees.bodies(list(names), MAX_RESPONSE_BYTES)
             head = self._server.head
             header = NodesHeader(
                 head.node,
