@@ -10,7 +10,7 @@ Hashes and times are written as in `wire.sync`.
 
 import msgspec
 
-MAX_NODES = 1_000
+MAX_TREE_NODES = 1_000
 """Maximum number of tree nodes in one request."""
 MAX_RESPONSE_BYTES = 6 << 20
 """Size of the tree nodes after which a response ends; the peer requests the rest again."""

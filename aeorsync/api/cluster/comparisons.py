@@ -44,7 +44,7 @@ from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HoldingReply
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import (
     MAX_RESPONSE_BYTES,
-    MAX_NODES,
+    MAX_TREE_NODES,
     NodeData,
     NodesEnd,
     NodesHeader,
@@ -115,8 +115,8 @@ def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
     else:
         request = call.parse(body, NodesRequest)
         names, sees_system = [parse_hash(text) for text in request.ids], request.include_system
-    if len(names) > MAX_NODES:
-        raise BadRequestError(f"request at most {MAX_NODES} tree nodes at a time")
+    if len(names) > MAX_TREE_NODES:
+        raise BadRequestError(f"request at most {MAX_TREE_NODES} tree nodes at a time")
     return list(dict.fromkeys(names)), sees_system
 
 

@@ -14,7 +14,7 @@ from aeorsync.storage.tree import views as shelf_module
 from aeorsync.storage.tree.views import MAX_PINNED_VIEWS, PinnedViews
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from aeorsync.wire.tree_nodes import MAX_NODES, NodesHeader
+from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader
 from tests.api.blob_calls import frames_of
 from tests.api.conftest import Browser
 from tests.support.repositories import put, put_many
@@ -59,7 +59,7 @@ def test_root_sees_a_tree_only_by_asking_for_the_system_too(common: Browser) -> 
 
 
 def test_bad_requests_are_refused(common: Browser) -> None:
-    for ids, status in ((["zz"], 400), (7, 422), (["ab" * 32] * (MAX_NODES + 1), 400)):
+    for ids, status in ((["zz"], 400), (7, 422), (["ab" * 32] * (MAX_TREE_NODES + 1), 400)):
         assert common.status("POST", "/sync/nodes", json={"ids": ids}) == status
     assert common.status("POST", "/sync/nodes", content=b"nonsense") == 400
     assert common.status("POST", "/sync/nodes", content=b"x" * 33, headers=IDS) == 400
