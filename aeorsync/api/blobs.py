@@ -82,7 +82,13 @@ from aeorsync.wire.blobs import (
     ConfigReply,
     StoredReply,
 )
-from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, RecipesReply, encode_parts, parse_recipe
+from aeorsync.wire.deltas import (
+    MAX_PARTS_REQUEST_IDS,
+    Delta,
+    RecipesReply,
+    encode_parts,
+    parse_recipe,
+)
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER
 from aeorsync.wire.limits import MIB
@@ -218,7 +224,12 @@ def _store_chunk(call: Call, chunk: StoredChunk) -> Taken:
         FRAMES_CONTENT_TYPE,
         Parameter("volatile", {"type": "boolean"}, "Respond before the chunks are durable."),
         Parameter("after", {"type": "string"}, "Ignored. Older clients send it."),
-        Parameter(REMAINING_BYTES_HEADER, {"type": "integer"}, "Bytes that are about to be sent.", "header"),
+        Parameter(
+            REMAINING_BYTES_HEADER,
+            {"type": "integer"},
+            "Bytes that are about to be sent.",
+            "header",
+        ),
     ),
     takes_bytes=True,
 )

@@ -168,7 +168,9 @@ async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     "/sync/commits/{owner}/{op}",
     errors=(NotFoundError,),
     tells=(
-        Parameter(REQUEST_DIGEST_HEADER, {"type": "string"}, "Digest of the original request.", "header"),
+        Parameter(
+            REQUEST_DIGEST_HEADER, {"type": "string"}, "Digest of the original request.", "header"
+        ),
     ),
 )
 async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Response:

@@ -60,7 +60,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.event_kinds import EVENT_KINDS, AEORDB_ONLY_KINDS, AEORDB_ONLY_PREFIXES
+from aeorsync.wire.event_kinds import AEORDB_ONLY_KINDS, AEORDB_ONLY_PREFIXES, EVENT_KINDS
 from aeorsync.wire.peers import Heartbeat
 
 _EVENT_ID_PATTERN = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
@@ -207,7 +207,11 @@ async def stream_events(call: Call) -> Response:
 def _validate_event_type(text: str) -> str:
     """Validate and return an event type."""
     kind = text.strip()
-    if kind and kind not in (*EVENT_KINDS, *AEORDB_ONLY_KINDS) and not kind.startswith(AEORDB_ONLY_PREFIXES):
+    if (
+        kind
+        and kind not in (*EVENT_KINDS, *AEORDB_ONLY_KINDS)
+        and not kind.startswith(AEORDB_ONLY_PREFIXES)
+    ):
         known = ", ".join(EVENT_KINDS)
         raise BadRequestError(f"there are no events {kind[:40]!r}, only {known}")
     return kind

@@ -27,7 +27,12 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Endpoint
 from aeorsync.api.web.sse import KEEPALIVE_COMMENT
 from aeorsync.errors import UnavailableError
-from aeorsync.wire.headers import CONSISTENCY_HEADER, FROM_HEADER, READ_CONSISTENCY_HEADER, RETRY_HEADER
+from aeorsync.wire.headers import (
+    CONSISTENCY_HEADER,
+    FROM_HEADER,
+    READ_CONSISTENCY_HEADER,
+    RETRY_HEADER,
+)
 
 _LEADER_ONLY_HANDLERS: Final = (
     commits.get_commit_response,
@@ -48,7 +53,8 @@ _ANY_PROCESS_ENDPOINTS: Final = {
 }
 """Endpoints that need only the store, so that any process can handle them."""
 _LEADER_ONLY_HEADERS: Final = {
-    name.lower().encode() for name in (FROM_HEADER, CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER, RETRY_HEADER)
+    name.lower().encode()
+    for name in (FROM_HEADER, CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER, RETRY_HEADER)
 }
 """Headers that require peer connections: those from nodes, and consistency headers."""
 _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"

@@ -128,7 +128,9 @@ def consistency_headers(consistency: str | int | None, read: str | None = None) 
     Raises:
         BadRequestError: The consistency level is invalid.
     """
-    fields = {} if consistency is None else {CONSISTENCY_HEADER: str(parse_level(str(consistency)))}
+    fields = (
+        {} if consistency is None else {CONSISTENCY_HEADER: str(parse_level(str(consistency)))}
+    )
     return fields if read is None else {**fields, READ_CONSISTENCY_HEADER: read}
 
 
@@ -141,7 +143,10 @@ def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
     if consistency is None:
         return {}
     fields = consistency_headers(consistency)
-    return {**fields, READ_CONSISTENCY_HEADER: "local" if fields[CONSISTENCY_HEADER] == "eventual" else "quorum"}
+    return {
+        **fields,
+        READ_CONSISTENCY_HEADER: "local" if fields[CONSISTENCY_HEADER] == "eventual" else "quorum",
+    }
 
 
 def connect(url: str, key: str | None, authorities: Path | None) -> Connection:

@@ -108,9 +108,9 @@ class Member:
         """Create all components; `start` runs them.
 
         ``answers_at`` is the address that this node advertises to its peers
-        (`wire.headers.CALLER_URL_HEADER`). Without ``facts``, the node publishes no metadata about itself.
-        Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the node
-        pushes only at intervals.
+        (`wire.headers.CALLER_URL_HEADER`). Without ``facts``, the node publishes no metadata about
+        itself. Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the
+        node pushes only at intervals.
         """
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)

@@ -359,7 +359,9 @@ def _check_rejected_chunks(repository: Repository, reply: OfferedChunksReply) ->
 def _parse_chunk_ids(texts: Sequence[str]) -> list[bytes]:
     """Parse the chunk ids that a peer sent."""
     if len(texts) > limits.MAX_MISSING_CHUNKS:
-        raise BadRequestError(f"a peer requested more than {limits.MAX_MISSING_CHUNKS} chunks at a time")
+        raise BadRequestError(
+            f"a peer requested more than {limits.MAX_MISSING_CHUNKS} chunks at a time"
+        )
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 

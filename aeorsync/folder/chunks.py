@@ -26,7 +26,7 @@ from aeorsync.folder.model.local import ChunkRange, chunk_ranges, name
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import apply_delta, decompress
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import KIB
 

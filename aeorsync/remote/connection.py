@@ -42,9 +42,9 @@ from aeorsync.wire.compression import Decompressor
 from aeorsync.wire.headers import (
     CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
+    COMPARE_ONLY_HEADER,
     FROM_HEADER,
     REQUEST_ID_HEADER,
-    COMPARE_ONLY_HEADER,
     RETRY_HEADER,
     RUN_HEADER,
 )
@@ -106,8 +106,8 @@ class Connection:
         """Identify the calling node in all further requests.
 
         For ``run``, see `cluster.members.roster.DuplicateNodes`. For ``at``, see
-        `wire.headers.CALLER_URL_HEADER`. ``certificate`` is the serial number of the node's certificate,
-        if it has one.
+        `wire.headers.CALLER_URL_HEADER`. ``certificate`` is the serial number of the node's
+        certificate, if it has one.
         """
         fields = {FROM_HEADER: str(node_id), RUN_HEADER: f"{run:x}"}
         if at is not None:

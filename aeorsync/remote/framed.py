@@ -11,7 +11,7 @@ from aeorsync.remote.connection import Connection, Pacer
 from aeorsync.remote.messages import Request
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Encoding, accept_encoding_header
-from aeorsync.wire.deltas import WANTS_TYPE, DeltaBases, Delta, encode_wants, parse_delta
+from aeorsync.wire.deltas import WANTS_TYPE, Delta, DeltaBases, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 
@@ -59,7 +59,11 @@ async def fetch_chunks(  # chunk IDs and transfer options
     kind, body = IDS_TYPE, b"".join(ids)
     if not bases.keys().isdisjoint(wanted):
         kind, body = WANTS_TYPE, encode_wants(ids, bases)
-    fields = {"Content-Type": kind, "Accept": FRAMES_TYPE, "Accept-Encoding": accept_encoding_header(encoding)}
+    fields = {
+        "Content-Type": kind,
+        "Accept": FRAMES_TYPE,
+        "Accept-Encoding": accept_encoding_header(encoding),
+    }
     if manner is not None:
         fields[CHUNKS_HEADER] = manner
     request = Request("POST", "/sync/chunks", body, fields)

@@ -25,12 +25,12 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.invitations import (
-    Invitee,
     HelloReply,
     HelloRequest,
+    InvitationGrant,
+    Invitee,
     TakeReply,
     TakeRequest,
-    InvitationGrant,
 )
 
 T = TypeVar("T")

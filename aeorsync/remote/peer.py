@@ -24,7 +24,7 @@ from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
 from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept_encoding_header
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
 from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, MAX_PAGE_BYTES, MIB
@@ -203,7 +203,10 @@ class PeerClient:
                 current_graves_hash=lists[1].hex() if lists else None,
             )
         )
-        headers = {"Content-Type": "application/json", "Accept-Encoding": accept_encoding_header(self.encoding)}
+        headers = {
+            "Content-Type": "application/json",
+            "Accept-Encoding": accept_encoding_header(self.encoding),
+        }
         if asker is not None:
             headers[NODE_HEADER] = str(asker)
         mark = knowledge if isinstance(knowledge, StateDigest) else None
@@ -298,11 +301,18 @@ class PeerClient:
         is due. Raises UnavailableError if the stream ends or is idle for `EVENT_IDLE_TIMEOUT_S`.
         """
         decoder = EventDecoder()
-        headers = {**EVENT_STREAM_HEADERS, HEARTBEAT_HEADER: str(heartbeat_s), NODE_HEADER: str(node_id)}
+        headers = {
+            **EVENT_STREAM_HEADERS,
+            HEARTBEAT_HEADER: str(heartbeat_s),
+            NODE_HEADER: str(node_id),
+        }
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=EVENT_IDLE_TIMEOUT_S)
         async with self.connection.exchange(request) as response:
-            due_s = float(read_heartbeat_interval(response.headers.get(HEARTBEAT_HEADER, "")) or HEARTBEAT_INTERVAL_S)
+            due_s = float(
+                read_heartbeat_interval(response.headers.get(HEARTBEAT_HEADER, ""))
+                or HEARTBEAT_INTERVAL_S
+            )
             async for piece in response.pieces:
                 on_heartbeat(due_s)
                 for name, data in decoder.feed(piece):

@@ -265,7 +265,9 @@ class Joiner:
 
 def _requested_peer_settings(request: JoiningRequest) -> PeerSettings:
     """Return the peer connection settings in a request."""
-    return PeerSettings(**{name: getattr(request, name) for name in PeerSettings.__struct_fields__})
+    return PeerSettings(
+        **{name: getattr(request, name) for name in PeerSettings.__struct_fields__}
+    )
 
 
 async def _wait_until_ready(remote: PeerClient) -> None:

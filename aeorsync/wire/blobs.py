@@ -19,7 +19,7 @@ import msgspec
 
 HASH_ALGORITHM = "blake3_256"
 CHUNK_PREFIX = "chunk:"
-MAX_OP = 64
+MAX_OP_ID_LENGTH = 64
 """Maximum number of characters in the ``op`` of a commit."""
 
 
@@ -230,7 +230,7 @@ class CommitRequest(
     files: list[CommitFile] = []
     links: list[CommitLink] = []
     on_conflict: Literal["keep", "refuse"] = "keep"
-    op: Annotated[str, msgspec.Meta(max_length=MAX_OP)] = ""
+    op: Annotated[str, msgspec.Meta(max_length=MAX_OP_ID_LENGTH)] = ""
     since_root_hash: str | None = None
     origins: list[CommitOrigin] = []
 

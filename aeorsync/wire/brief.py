@@ -3,8 +3,9 @@
     POST /sync/clock?brief=true     the response is `BriefClock` as msgpack
     GET /sync/events?brief=true     the event ``hello`` has only ``seq``
     POST /sync/diff?same=MARK       if nothing changed since the cursor, the framed response is
-                                    only END `UnchangedReply`. MARK is a digest of the root and knowledge
-                                    vector that came with the cursor, which must be unchanged.
+                                    only END `UnchangedReply`. MARK is a digest of the root and
+                                    knowledge vector that came with the cursor, which must be
+                                    unchanged.
     POST /sync/diff?along=ROOT      the framed response has inline files: CHUNK frames before END,
                                     with small files that were written on the responding node.
                                     ROOT is a prefix of the requesting node's root; if the other

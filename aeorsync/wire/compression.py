@@ -39,7 +39,9 @@ def accept_encoding_header(encoding: Encoding) -> str:
 
 def negotiate_encoding(header: str | None) -> Encoding:
     """Return the first encoding in the module's table that an ``Accept-Encoding`` allows."""
-    names = _accepted_names("*" if header is None else header)  # an empty header refuses all encodings
+    names = _accepted_names(
+        "*" if header is None else header
+    )  # an empty header refuses all encodings
     if names & {"zstd", "*"}:
         return Encoding.ZSTD
     return Encoding.GZIP if "gzip" in names else Encoding.NONE

@@ -31,7 +31,12 @@ EVENT_KINDS: Final = (
     "reset",
 )
 """All types of events that a node sends."""
-AEORDB_ONLY_KINDS: Final = ("entries_updated", "indexes_changed", "files_shared", "permissions_changed")
+AEORDB_ONLY_KINDS: Final = (
+    "entries_updated",
+    "indexes_changed",
+    "files_shared",
+    "permissions_changed",
+)
 """Event types that AeorDB clients may subscribe to, but that nodes never send."""
 AEORDB_ONLY_PREFIXES: Final = ("users_", "tokens_", "api_keys_")
 """The prefixes of further such types."""

@@ -9,7 +9,7 @@ Requests are framed (`wire.framing`), and responses are JSON.
 import msgspec
 
 from aeorsync.wire.peers import Standing
-from aeorsync.wire.sync import NodeId, ConfiguredFilters
+from aeorsync.wire.sync import ConfiguredFilters, NodeId
 
 
 class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):

@@ -77,7 +77,9 @@ async def test_adding_a_peer_again_changes_only_the_given_settings(
     ours: Repository, network: Network
 ) -> None:
     async with network.member() as member:
-        await member.add_peer(B, PeerSettings(direction="pull", enabled=False, sync_paths=["/a/**"]))
+        await member.add_peer(
+            B, PeerSettings(direction="pull", enabled=False, sync_paths=["/a/**"])
+        )
         await member.add_peer(B, PeerSettings(label="west"))
         again = await member.add_peer("http://B:1/")
         assert (again.node_id, again.direction, again.label) == (2, Direction.PULL, "west")
@@ -99,7 +101,11 @@ async def test_node_cannot_be_added_as_its_own_peer(peer: FakePeer, network: Net
 
 @pytest.mark.parametrize(
     ("address", "terms"),
-    [("b:1", PeerSettings()), (B, PeerSettings(label="a\nb")), (B, PeerSettings(sync_paths=["["]))],
+    [
+        ("b:1", PeerSettings()),
+        (B, PeerSettings(label="a\nb")),
+        (B, PeerSettings(sync_paths=["["])),
+    ],
     ids=["address", "label", "filter"],
 )
 async def test_invalid_peer_settings_are_rejected_before_any_request(

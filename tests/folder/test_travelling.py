@@ -28,7 +28,7 @@ from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from tests.folder.stories import Person, are_equal, counted, has, share, told, watched, watching
 from tests.support.loops import until

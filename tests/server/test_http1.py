@@ -119,7 +119,9 @@ async def test_trailers_are_limited_and_not_treated_as_headers(site: Site) -> No
     assert site.names == [b"host", b"transfer-encoding"]
 
 
-@pytest.mark.parametrize("count", [2, limits.MAX_PIPELINED_REQUESTS + 1, limits.MAX_PIPELINED_REQUESTS + 2, 5000])
+@pytest.mark.parametrize(
+    "count", [2, limits.MAX_PIPELINED_REQUESTS + 1, limits.MAX_PIPELINED_REQUESTS + 2, 5000]
+)
 async def test_pipelined_requests_are_limited_and_answered_in_order(
     site: Site, count: int
 ) -> None:

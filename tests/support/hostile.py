@@ -17,7 +17,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
 from aeorsync.wire.deleted import TrashReply, TrashRequest
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
 from tests.support.loops import run

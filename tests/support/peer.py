@@ -272,7 +272,9 @@ class FakePeer(httpx.AsyncBaseTransport):
         queue: asyncio.Queue[bytes] = asyncio.Queue()
         self.listeners.append(queue)
         try:
-            hello = HelloEvent(self.node_id, self.repository.database_id, head.root.hex(), head.seq)
+            hello = HelloEvent(
+                self.node_id, self.repository.database_id, head.root.hex(), head.seq
+            )
             yield event("hello", hello)
             while piece := await queue.get():
                 yield piece

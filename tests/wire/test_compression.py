@@ -8,7 +8,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.wire.compression import MAX_OUTPUT_SIZE, Compressor, Decompressor, Encoding, accept_encoding_header, negotiate_encoding
+from aeorsync.wire.compression import (
+    MAX_OUTPUT_SIZE,
+    Compressor,
+    Decompressor,
+    Encoding,
+    accept_encoding_header,
+    negotiate_encoding,
+)
 
 
 @pytest.mark.parametrize("encoding", Encoding)

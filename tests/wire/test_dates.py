@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.wire.dates import parse_date, format_date
+from aeorsync.wire.dates import format_date, parse_date
 
 SECONDS = 784_111_777
 

@@ -43,12 +43,12 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire import limits
 from aeorsync.wire.invitations import (
-    Invitee,
     HelloReply,
     HelloRequest,
+    InvitationGrant,
+    Invitee,
     TakeReply,
     TakeRequest,
-    InvitationGrant,
     local_folder_name,
 )
 

@@ -269,7 +269,11 @@ def _frames(
     page = read_page(repository, cursor, reader_filter, most, options.held)
     head, same = page.head, options.same
     known = None if page.has_more else known
-    if page.cursor == cursor and known is not None and same == state_digest(head.root.hex(), known).text:
+    if (
+        page.cursor == cursor
+        and known is not None
+        and same == state_digest(head.root.hex(), known).text
+    ):
         unchanged = UnchangedReply(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
     cursor_text = format_cursor(page.cursor, given.mark)
@@ -301,7 +305,9 @@ def _frames(
 def _wants_inline_files(options: DiffOptions, root: str) -> bool:
     """Whether a node wants inline files, and may lack some because its tree differs from ours."""
     theirs = options.along
-    return theirs is not None and not (len(theirs) == ROOT_PREFIX_DIGITS and root.startswith(theirs))
+    return theirs is not None and not (
+        len(theirs) == ROOT_PREFIX_DIGITS and root.startswith(theirs)
+    )
 
 
 # In JSON

@@ -139,7 +139,11 @@ async def admit_caller(call: Call) -> None:
 def note_pull(call: Call) -> None:
     """Record that the calling node pulls from this one, so that nothing has to be pushed to it."""
     node_id = caller_node_id(call.request.scope)
-    if call.caller.is_peer and node_id is not None and COMPARE_ONLY_HEADER not in call.request.headers:
+    if (
+        call.caller.is_peer
+        and node_id is not None
+        and COMPARE_ONLY_HEADER not in call.request.headers
+    ):
         call.node.member.links.note_pull(node_id)
 
 

@@ -93,7 +93,9 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 head, graves = node.repository.head, ""
                 if via:
                     graves = head.graves.hex()
-                moved = RootChangedEvent(head.root.hex(), head.seq, writers.is_awaited, via, graves)
+                moved = RootChangedEvent(
+                    head.root.hex(), head.seq, writers.is_awaited, via, graves
+                )
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
             elif wakeup.keepalive is not None:

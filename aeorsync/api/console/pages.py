@@ -25,7 +25,7 @@ from starlette.types import Scope
 from aeorsync.api.web.problems import MethodError
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.compression import accepts_gzip
-from aeorsync.wire.headers import parse_etags, format_etag
+from aeorsync.wire.headers import format_etag, parse_etags
 
 HOME: Final = "/console/"
 FOR_LINKS: Final = "/s/-/"

@@ -61,10 +61,10 @@ from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
+    format_content_range,
     format_etag,
     format_mtime,
     format_path,
-    format_content_range,
 )
 
 _KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}

@@ -21,7 +21,12 @@ from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
+from aeorsync.wire.headers import (
+    ACK_TIMEOUT,
+    ACKNOWLEDGED_BY,
+    CONSISTENCY_HEADER,
+    READ_CONSISTENCY_HEADER,
+)
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
@@ -104,7 +109,9 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
         yield
         return
     if read_level != "quorum":
-        raise BadRequestError(f"{READ_CONSISTENCY_HEADER} is local or quorum, not {read_level[:40]!r}")
+        raise BadRequestError(
+            f"{READ_CONSISTENCY_HEADER} is local or quorum, not {read_level[:40]!r}"
+        )
     guarantees = call.node.member.guarantees
     path = None
     with suppress(AeorError):

@@ -34,8 +34,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, EntityTags
-from aeorsync.wire.dates import parse_date, format_date
-from aeorsync.wire.headers import ETags, parse_etags, parse_range, format_etag
+from aeorsync.wire.dates import format_date, parse_date
+from aeorsync.wire.headers import ETags, format_etag, parse_etags, parse_range
 
 BASE_HEADER = "X-AeorSync-Base"
 _WRITE_CONDITION_HEADERS = (

@@ -71,7 +71,9 @@ class Limits:
         self.dav_locks = PathIndex[Any]()
         self.dav_properties = PathIndex[int]()
         # Invitation code exchanges that were started, by address.
-        self.invitation_exchanges = RateLimit(limits.MAX_INVITATION_ATTEMPTS, limits.LOGIN_WINDOW_S)
+        self.invitation_exchanges = RateLimit(
+            limits.MAX_INVITATION_ATTEMPTS, limits.LOGIN_WINDOW_S
+        )
         # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
         self.link_passwords = LinkPasswords()

@@ -26,12 +26,12 @@ from aeorsync.errors import DeniedError
 from aeorsync.wire.headers import (
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
-    REMAINING_BYTES_HEADER,
     CONFIRMED,
     CONSISTENCY_HEADER,
-    REQUEST_ID_HEADER,
     HEARTBEAT_HEADER,
     READ_CONSISTENCY_HEADER,
+    REMAINING_BYTES_HEADER,
+    REQUEST_ID_HEADER,
     RETRY_HEADER,
 )
 

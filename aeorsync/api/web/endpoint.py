@@ -39,11 +39,11 @@ from aeorsync.wire.headers import (
     ACKNOWLEDGED_BY,
     CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
+    COMPARE_ONLY_HEADER,
     CONSISTENCY_HEADER,
     FROM_HEADER,
-    REQUEST_ID_HEADER,
-    COMPARE_ONLY_HEADER,
     READ_CONSISTENCY_HEADER,
+    REQUEST_ID_HEADER,
     RUN_HEADER,
 )
 
@@ -205,7 +205,13 @@ _COMMON_HEADERS = frozenset(
         b"host",
         *(
             name.lower().encode()
-            for name in (CALLER_URL_HEADER, CERTIFICATE_HEADER, FROM_HEADER, COMPARE_ONLY_HEADER, RUN_HEADER)
+            for name in (
+                CALLER_URL_HEADER,
+                CERTIFICATE_HEADER,
+                FROM_HEADER,
+                COMPARE_ONLY_HEADER,
+                RUN_HEADER,
+            )
         ),
     }
 )

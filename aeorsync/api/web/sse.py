@@ -25,7 +25,7 @@ from aeorsync.runtime.concurrency.bus import Batch, Listener
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
-from aeorsync.wire.headers import MAX_HEARTBEAT_S, HEARTBEAT_HEADER, read_heartbeat_interval
+from aeorsync.wire.headers import HEARTBEAT_HEADER, MAX_HEARTBEAT_S, read_heartbeat_interval
 from aeorsync.wire.peers import ClockReadings, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0

@@ -38,7 +38,7 @@ from aeorsync.remote.ca_bootstrap import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.wire.invitations import Invitee, InvitationGrant
+from aeorsync.wire.invitations import InvitationGrant, Invitee
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "

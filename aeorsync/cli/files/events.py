@@ -71,7 +71,9 @@ def events(
 ) -> None:
     """Follow a server's events live. With --json, print one object per line."""
     for word in set(kind or ()) - set(EVENT_KINDS):
-        raise CommandError(f"--kind: {unknown_name_message('event', word, EVENT_KINDS)}", Exit.USAGE)
+        raise CommandError(
+            f"--kind: {unknown_name_message('event', word, EVENT_KINDS)}", Exit.USAGE
+        )
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)

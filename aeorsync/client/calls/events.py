@@ -28,7 +28,8 @@ CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 """A client-generated event: no events arrive until the next `CONNECTED`."""
 IDLE_TIMEOUT_S: Final = 20.0
-"""Idle timeout for streams from servers without frequent heartbeats (`wire.headers.HEARTBEAT_HEADER`).
+"""Idle timeout for streams from servers without frequent heartbeats
+(`wire.headers.HEARTBEAT_HEADER`).
 
 It is one regular heartbeat interval plus a margin."""
 _ID_MARKER_KIND: Final = ""

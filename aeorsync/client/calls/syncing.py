@@ -41,7 +41,7 @@ from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, Stream
 from aeorsync.runtime import randomness
 from aeorsync.wire import blobs, framing
 from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
-from aeorsync.wire.deltas import DeltaBases, Delta, RecipesReply, encode_recipe, parse_parts
+from aeorsync.wire.deltas import Delta, DeltaBases, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER, REQUEST_ID_HEADER
 from aeorsync.wire.limits import MIB

@@ -71,7 +71,7 @@ from aeorsync.wire.blobs import (
     ConfigReply,
 )
 from aeorsync.wire.deleted import TrashReply, TrashRequest
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import (

@@ -58,7 +58,14 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.future_versions import is_ahead, rewrite_future_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CYCLES
-from aeorsync.wire.peers import ClockReply, CyclesTold, CycleTold, Heartbeat, RootChangedEvent, Taken
+from aeorsync.wire.peers import (
+    ClockReply,
+    CyclesTold,
+    CycleTold,
+    Heartbeat,
+    RootChangedEvent,
+    Taken,
+)
 
 HONEYMOON_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""

@@ -38,7 +38,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
@@ -238,7 +238,12 @@ class _GroupDownload:
         return found, bases, hashes
 
     async def _fetch(
-        self, wanted: Mapping[bytes, int], bases: DeltaBases, hashes: FileHashes | None, *, is_own: bool
+        self,
+        wanted: Mapping[bytes, int],
+        bases: DeltaBases,
+        hashes: FileHashes | None,
+        *,
+        is_own: bool,
     ) -> None:
         singles: dict[bytes | None, list[Content]] = {}
         for content in self.contents:

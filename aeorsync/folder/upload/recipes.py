@@ -16,7 +16,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
-from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, DeltaBases, Delta
+from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 
 MIN_DELTA_CHUNK_SIZE: Final = 16 * 1024

@@ -28,7 +28,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.deltas import DeltaBases, Delta
+from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Frame, Kind, encode, parse_chunk
 from aeorsync.wire.peers import WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferReply
