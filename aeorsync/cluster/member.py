@@ -107,10 +107,10 @@ class Member:
     ) -> None:
         """Create all components; `start` runs them.
 
-        ``answers_at`` is the address that this node advertises to its peers
-        (`wire.headers.CALLER_URL_HEADER`). Without ``facts``, the node publishes no metadata about
-        itself. Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the
-        node pushes only at intervals.
+        ``advertised_url`` is the address that this node advertises to its peers
+        (`wire.headers.AT_HEADER`). Without ``facts``, the node publishes no metadata about itself.
+        Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the node
+        pushes only at intervals.
         """
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)

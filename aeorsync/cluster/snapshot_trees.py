@@ -44,7 +44,7 @@ class SnapshotTrees:
     """Completes the trees that must stay readable. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, source: ContentFetcher) -> None:
-        """The peers of ``source`` are asked for trees, too."""
+        """Fetch tree nodes and file contents from the peers of ``source``."""
         self._repository = repository
         self._source = source
         self._seen: bytes | None = None

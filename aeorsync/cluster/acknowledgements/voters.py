@@ -64,7 +64,7 @@ class Voters(msgspec.Struct, frozen=True):
     is_joining: bool = False
     # The paths that this node may write; peers reject its changes elsewhere.
     writable: PeerScope = ALL
-    # Tells which nodes keep the content of a path; None where no folder limits its copies.
+    # The placement of content on nodes; None if no folder limits its copies.
     placement: Placement | None = None
 
     @property
@@ -176,19 +176,19 @@ class Position(msgspec.Struct, frozen=True):
 class Positions:
     """The positions of all peers. The event loop changes them; any thread may read them.
 
-    An acknowledgement is a *position* in the feed: a peer that has taken everything up to it
-    durably holds each version that was written before, or one that replaced it. So one number per
-    peer answers for all writes, and for all who wait.
+    An acknowledgement is a *position* in the feed. A peer that has received everything up to that
+    position durably stores each earlier version, or a version that replaced it. One number per
+    peer therefore covers all writes and all waiting clients.
 
-    A position holds for one run of the peer and under its filters:
+    A position applies to one run of the peer, and to its current filters:
 
-        the peer has restarted      it says anew how far it is: it may be an older copy of itself
-        its filters have changed    the same, and who waits already does not count it
-        this node has restarted     nothing is known until the peers say it again
+        the peer has restarted      it reports its position again, since it may have been restored
+        its filters have changed    the same, and clients that are already waiting do not count it
+        this node has restarted     no position is known until the peers report theirs again
     """
 
     def __init__(self, repository: Repository, is_there: Callable[[int, bool], bool]) -> None:
-        """``is_there`` returns whether a peer is receiving changes, given whether it listens."""
+        """``is_receiving`` returns whether a peer receives changes, given whether it listens."""
         self._repository = repository
         self._is_there = is_there
         self.age = 0  # how often the filters between this node and a peer have changed
@@ -306,7 +306,7 @@ class OwnVote:
         linked: Callable[[], Container[int]],
         tell: Callable[[], None],
     ) -> None:
-        """``tell`` notifies all peers when this node starts to vote."""
+        """``notify_peers`` is called when this node starts to vote."""
         self._repository = repository
         self._roster = roster
         self._positions = positions
