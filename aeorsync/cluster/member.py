@@ -256,7 +256,9 @@ class Member:
             try:
                 await self.add_peer(address)
             except AeorError as error:
-                _log.warning("peer not added", url=address, reason=error.message)
+                _log.warning(
+                    "configured peer could not be added", url=address, reason=error.message
+                )
 
         await asyncio.gather(*map(add, addresses))
 

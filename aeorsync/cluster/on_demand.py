@@ -109,7 +109,7 @@ def _make_skipped_result(link: Link, *, is_push: bool) -> PeerSkipped:
 async def _run_sync_cycle(link: Link, *, is_push: bool) -> PeerResult:
     node_id = link.record.peer_id
     if is_push and link.versionless is not None:
-        text = "nothing can be pushed to an AeorDB node: it pulls"
+        text = "changes cannot be pushed to an AeorDB node, because it only pulls"
         return PeerResult(node_id=node_id, ok=False, error=text)
     try:
         async with asyncio.timeout(TRIGGER_S):

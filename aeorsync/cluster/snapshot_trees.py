@@ -85,7 +85,7 @@ class SnapshotTrees:
         try:
             wanted = await bridge.run(self._incomplete_roots)
         except AeorError as error:
-            _log.warning("records cannot be read", reason=error.message)
+            _log.warning("snapshot records cannot be read", reason=error.message)
             self._records_unreadable = True
             return False
         if self._records_unreadable:
@@ -153,7 +153,11 @@ class SnapshotTrees:
                 for name, body in answer.bodies.items():
                     descent.check(name, body)
             except AeorError as error:
-                _log.info("no nodes from a peer", peer=remote.address, reason=error.message)
+                _log.info(
+                    "tree nodes could not be fetched from a peer",
+                    peer=remote.address,
+                    reason=error.message,
+                )
                 break
             await bridge.run(self._store_nodes, answer.bodies)
             missing = missing - answer.bodies.keys()

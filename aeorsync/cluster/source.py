@@ -127,7 +127,11 @@ class ContentFetcher:
             try:
                 fetched = await fetch_contents(self._repository, remote, left, is_own=is_own)
             except AeorError as error:
-                _log.info("no files from a peer", peer=remote.address, reason=error.message)
+                _log.info(
+                    "files could not be fetched from a peer",
+                    peer=remote.address,
+                    reason=error.message,
+                )
                 problem = error.message
                 continue
             left = list(fetched.failed)
@@ -229,7 +233,7 @@ class ContentFetcher:
                 if len(waiting) < before:
                     heard_at = now()
         except AeorError as error:
-            _log.warning("chunks are neither here nor fetched", reason=error.message)
+            _log.warning("missing chunks could not be fetched", reason=error.message)
         finally:
             for task in asked:
                 task.cancel()
@@ -288,7 +292,9 @@ async def _request_chunks(
     try:
         await remote.fetch_chunks(names, take_whole, manner=manner)
     except AeorError as error:
-        _log.info("no chunks from a peer", peer=remote.address, reason=error.message)
+        _log.info(
+            "chunks could not be fetched from a peer", peer=remote.address, reason=error.message
+        )
 
 
 async def _until_stuck(

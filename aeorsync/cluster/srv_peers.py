@@ -80,7 +80,7 @@ class SrvPeers:
             hosts = await resolve_service(service)
         except AeorError as error:
             if before.error is None:
-                _log.warning("SRV records not read; all stays as it was", why=error.message)
+                _log.warning("SRV lookup failed; the peers are unchanged", why=error.message)
             return msgspec.structs.replace(before, error=error.message)
         addresses = []
         for host, port in hosts:
@@ -104,5 +104,7 @@ class SrvPeers:
             try:
                 await member.add_peer(address, node_id=node_id)
             except AeorError as error:
-                _log.info("peer of an SRV record not added", peer=address, why=error.message)
+                _log.info(
+                    "peer from an SRV record could not be added", peer=address, why=error.message
+                )
         return node_id

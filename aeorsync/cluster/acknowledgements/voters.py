@@ -332,7 +332,9 @@ class OwnVote:
     async def suspend(self) -> None:
         """Stop voting, because a peer has seen changes of this node that it no longer has."""
         if await self.is_voting():
-            _log.warning("this node is older than it was: it votes once it has caught up")
+            _log.warning(
+                "this node was restored from an older copy; it will vote once it has caught up"
+            )
             await self.begin_joining()
 
     async def begin_joining(self) -> None:
