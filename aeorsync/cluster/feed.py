@@ -277,19 +277,19 @@ def _read_feed(
     yield Step(msgspec.structs.replace(cursor, seq=end), kept_back=kept_back)
 
 
-def senders(batch: Batch[Committed], asker: int) -> tuple[int, ...]:
+def senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
     """Return the nodes that sent the changes of a batch, excluding the requesting node.
 
     The result is empty if any change was made on this node, or if the batch has lost changes.
     """
     found = {change.via for committed in batch.events for change in committed.changes}
-    return () if batch.lagged or 0 in found else tuple(sorted(found - {asker}))
+    return () if batch.lagged or 0 in found else tuple(sorted(found - {reader_id}))
 
 
-def has_relevant_changes(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool:
+def has_relevant_changes(batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL) -> bool:
     """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(
-        (change.via != asker or not asker) and is_wanted(given.filter, change.key)
+        (change.via != reader_id or not reader_id) and is_wanted(peer_scope.filter, change.key)
         for committed in batch.events
         for change in committed.changes
     )
