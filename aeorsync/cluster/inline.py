@@ -71,9 +71,9 @@ def store_inline(
         return NO_INLINE
     try:
         lacking, are_pieces = repository.touch(list(contents))
-        came = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
-        stored = [StoredChunk(*chunk) for chunk in came.values()]
-        plain = dict(zip(came, repository.receive(stored), strict=True))
+        received = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
+        stored = [StoredChunk(*chunk) for chunk in received.values()]
+        plain = dict(zip(received, repository.receive(stored), strict=True))
     except (CorruptError, FullError):
         return NO_INLINE
     is_all = (
@@ -83,14 +83,14 @@ def store_inline(
             content in held or _is_verified(repository, content, plain) for content in contents
         )
     )
-    return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
+    return InlineFiles(len(received), sum(len(chunk.stored) for chunk in received.values()), is_all)
 
 
 def _is_verified(
-    repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
+    repository: Repository, content: Content, received: Mapping[bytes, bytes | memoryview]
 ) -> bool:
     """Return whether a small file's chunk, received or stored, matches its content hash."""
-    plain = came.get(content.refs[:HASH_SIZE])
+    plain = received.get(content.refs[:HASH_SIZE])
     if plain is not None:
         return is_content_of(content, plain)
     try:
