@@ -94,7 +94,7 @@ class Member:
         sync_interval_s: float,
         versionless: VersionlessPeers,
         own_url: str | None = None,
-        answers_at: str | None = None,
+        advertised_url: str | None = None,
         facts: NodeFacts | None = None,
         grave_retention_s: float | None = None,
         commits: Bus[Committed] | None = None,
@@ -132,7 +132,7 @@ class Member:
             repository,
             self.node_id,
             wall,
-            lambda to: self.roster.introduce(dial(to, mint), answers_at),
+            lambda to: self.roster.introduce(dial(to, mint), advertised_url),
             sync_interval_s,
             jitter,
             stats,
@@ -202,10 +202,10 @@ class Member:
 
     def write_refusal_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
-        why = self.shut_out.reason or self.roles.refusal()
-        writers = () if why else self._context.repository.policies.at(path).writers
+        reason = self.shut_out.reason or self.roles.refusal()
+        writers = () if reason else self._context.repository.policies.at(path).writers
         if not writers or has_writer(writers, self.roster.gone() | self.roles.leaving()):
-            return why
+            return reason
         return (
             "no node that is allowed to write to this folder is left in the cluster, and the "
             "other nodes would not accept changes from this one; nothing was changed. Choose "
@@ -270,11 +270,11 @@ class Member:
         different node responds at the new address.
         """
         changes = parse_peer_settings(terms, self._context.wall.now_ms())
-        answering = None
+        responder_id = None
         if isinstance(address := changes.get("address"), str):
             self._refuse_own(address)
-            answering = await fetch_node_id(self._context, address)
-        return await self.links.change(node_id, {**changes, "meshed": False}, answering)
+            responder_id = await fetch_node_id(self._context, address)
+        return await self.links.change(node_id, {**changes, "meshed": False}, responder_id)
 
     async def identify(self, address: str) -> int | None:
         """Return the id of the cluster node at an address; None if no node responds."""

@@ -236,7 +236,7 @@ async def _start(
         sync_interval_s=settings.sync_interval,
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
         own_url=own_url(settings, port),
-        answers_at=advertised_url(settings, port),
+        advertised_url=advertised_url(settings, port),
         facts=own_metadata(settings, port),
         stats=sync_stats,
         commits=bus,
