@@ -78,9 +78,9 @@ async def run_cycles(
     forced = [link for link in inactive if force_activate and link.record.enabled]
     for link in forced:
         link.force()
-    asked = [link for link in eligible if link.is_active or link in forced]
-    results = await asyncio.gather(*(_run_sync_cycle(link, is_push=is_push) for link in asked))
-    skipped = [link for link in links if link not in asked]
+    selected = [link for link in eligible if link.is_active or link in forced]
+    results = await asyncio.gather(*(_run_sync_cycle(link, is_push=is_push) for link in selected))
+    skipped = [link for link in links if link not in selected]
     good = sum(result.ok for result in results)
     return TriggerReport(
         peers_synced=good,
@@ -138,12 +138,12 @@ class RepairSummary:
 
 async def repair_all(links: Sequence[Link]) -> RepairSummary:
     """Compare trees over all active links at the same time."""
-    asked = active_nodes(links)
-    results = await asyncio.gather(*(_repair(link) for link in asked))
-    aside = [link.peer_state() for link in links if link not in asked]
+    selected = active_nodes(links)
+    results = await asyncio.gather(*(_repair(link) for link in selected))
+    skipped = [link.peer_state() for link in links if link not in selected]
     return RepairSummary(
         list(results),
-        [PeerAside(state.node_id, state.state, state.reason or "not active") for state in aside],
+        [PeerAside(state.node_id, state.state, state.reason or "not active") for state in skipped],
     )
 
 
