@@ -268,12 +268,12 @@ class _Push:
         """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
             raise BadRequestError(f"{self._context.link.address} sent no receipt")
-        report, told = self.report, len(page.items)
+        report, sent_count = self.report, len(page.items)
         problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
         self.report = msgspec.structs.replace(
             report,
-            told=report.told + told,
-            skipped=report.skipped + max(0, told - reply.applied - len(reply.problems)),
+            told=report.told + sent_count,
+            skipped=report.skipped + max(0, sent_count - reply.applied - len(reply.problems)),
             files=report.files + (reply.applied if reply.files is None else reply.files),
             changed=report.changed + reply.applied,
             conflicts=report.conflicts + reply.conflicts,
@@ -462,22 +462,22 @@ class PushReceiver:
 
         StaleError for a chunk that was not requested. After any error, chunks stored before stay.
         """
-        intake: _ChunkBuffer | None = None
+        buffer: _ChunkBuffer | None = None
         async for batch in frames:
             for frame in batch:
-                if intake is None:
+                if buffer is None:
                     sender = parse_header([frame]).node_id
-                    intake = _ChunkBuffer(repository, self._expected.get(sender, frozenset()))
+                    buffer = _ChunkBuffer(repository, self._expected.get(sender, frozenset()))
                 elif frame.kind is Kind.CHUNK:
-                    intake.add(parse_chunk(frame.payload))
+                    buffer.add(parse_chunk(frame.payload))
                 elif frame.kind is not Kind.END:
                     raise BadRequestError("unexpected frame type in a chunk upload")
-            if intake is not None and intake.size >= STORE_BATCH_BYTES:
-                await intake.store()
-        if intake is None:
+            if buffer is not None and buffer.size >= STORE_BATCH_BYTES:
+                await buffer.store()
+        if buffer is None:
             raise BadRequestError("the chunks have no header")
-        await intake.store()
-        return OfferedChunksReply(intake.stored, [name.hex() for name in intake.refused])
+        await buffer.store()
+        return OfferedChunksReply(buffer.stored, [name.hex() for name in buffer.refused])
 
     def _record_expected_chunks(self, sender: int, names: Sequence[bytes]) -> None:
         self._expected.pop(sender, None)
