@@ -149,8 +149,8 @@ class SnapshotTrees:
         """Fetch tree nodes from one peer; return those that it does not have."""
         while missing:
             try:
-                answer = await remote.fetch_tree_nodes(sorted(missing))
-                for name, body in answer.bodies.items():
+                response = await remote.fetch_tree_nodes(sorted(missing))
+                for name, body in response.bodies.items():
                     descent.check(name, body)
             except AeorError as error:
                 _log.info(
@@ -159,9 +159,9 @@ class SnapshotTrees:
                     reason=error.message,
                 )
                 break
-            await bridge.run(self._store_nodes, answer.bodies)
-            missing = missing - answer.bodies.keys()
-            if missing <= answer.missing:
+            await bridge.run(self._store_nodes, response.bodies)
+            missing = missing - response.bodies.keys()
+            if missing <= response.missing:
                 break
         return missing
 
