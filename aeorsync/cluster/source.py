@@ -146,11 +146,11 @@ class ContentFetcher:
 
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
-        has_room = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
-        fresh = await self._unrequested([*names, *ahead[:_WINDOW]] if has_room else names)
-        is_begun = not any(name in names for name in fresh)
+        has_space = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
+        unrequested = await self._unrequested([*names, *ahead[:_WINDOW]] if has_space else names)
+        is_begun = not any(name in names for name in unrequested)
         if not is_begun:
-            self._begin(fresh)
+            self._begin(unrequested)
             if len(ahead) > _WINDOW:
                 self._start(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
@@ -194,13 +194,13 @@ class ContentFetcher:
         lost = LOST.all(repository) if missing and is_limited else {}
         return {n: not is_limited or n.hex() in lost for n in lacking if n in missing}
 
-    def _begin(self, fresh: Mapping[bytes, bool]) -> None:
-        if fresh:
+    def _begin(self, unrequested: Mapping[bytes, bool]) -> None:
+        if unrequested:
             loop = asyncio.get_running_loop()
-            waiting = {name: loop.create_future() for name in fresh}
+            waiting = {name: loop.create_future() for name in unrequested}
             self._in_flight.update(waiting)
             self._start(
-                self._fetch_from_peers(waiting, {name for name, stays in fresh.items() if stays})
+                self._fetch_from_peers(waiting, {name for name, stays in unrequested.items() if stays})
             )
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
@@ -214,28 +214,28 @@ class ContentFetcher:
         Chunks that arrive are removed from ``waiting``. Those in ``kept`` are stored.
         """
         now = asyncio.get_running_loop().time
-        asked = set[asyncio.Task[None]]()
+        requests = set[asyncio.Task[None]]()
         try:
             if kept:
                 store = self._repository.store
                 self._arrived(await bridge.run(store.retry, kept), waiting)
             remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last))
-            heard_at = now()
+            progress_at = now()
             while waiting:
                 remote = next(remotes, None)
                 if remote is not None:
-                    asked.add(asyncio.create_task(self._fetch_from(remote, waiting, kept)))
-                    heard_at = now()
-                elif not asked or now() - heard_at > TIMEOUT_S:
+                    requests.add(asyncio.create_task(self._fetch_from(remote, waiting, kept)))
+                    progress_at = now()
+                elif not requests or now() - progress_at > TIMEOUT_S:
                     return
                 before = len(waiting)
-                asked = await _until_stuck(asked, waiting)
+                requests = await _until_stuck(requests, waiting)
                 if len(waiting) < before:
-                    heard_at = now()
+                    progress_at = now()
         except AeorError as error:
             _log.warning("missing chunks could not be fetched", reason=error.message)
         finally:
-            for task in asked:
+            for task in requests:
                 task.cancel()
             self._arrived([*waiting], waiting, came=False)  # they may be requested again
 
@@ -298,14 +298,14 @@ async def _request_chunks(
 
 
 async def _until_stuck(
-    asked: "set[asyncio.Task[None]]", waiting: Sized
+    requests: "set[asyncio.Task[None]]", waiting: Sized
 ) -> "set[asyncio.Task[None]]":
     """Wait until a task has ended, or nothing has arrived for `STALL_S`; return the others."""
-    while asked:
+    while requests:
         before = len(waiting)
-        done, asked = await asyncio.wait(
-            asked, timeout=STALL_S, return_when=asyncio.FIRST_COMPLETED
+        done, requests = await asyncio.wait(
+            requests, timeout=STALL_S, return_when=asyncio.FIRST_COMPLETED
         )
         if done or len(waiting) == before:
             break
-    return asked
+    return requests
