@@ -86,8 +86,8 @@ class SrvPeers:
         for host, port in hosts:
             with suppress(BadRequestError):
                 addresses.append(parse_address(f"{self._scheme}://{host}:{port}"))
-        answered = await asyncio.gather(*map(self._link, addresses))
-        silent = (one for one, node_id in zip(addresses, answered, strict=True) if not node_id)
+        node_ids = await asyncio.gather(*map(self._link, addresses))
+        silent = (one for one, node_id in zip(addresses, node_ids, strict=True) if not node_id)
         return SrvState(service.name, tuple(addresses), tuple(silent), self._wall.now_ms())
 
     async def _link(self, address: str) -> int | None:
