@@ -34,8 +34,8 @@ async def query_peers_for_response(
     and ``name`` is the client's id for the write. The ``remotes`` are closed afterwards.
     """
     path = f"/sync/commits/{owner.hex()}/{quote(name, safe='')}"
-    answers = await asyncio.gather(*(_fetch_peer_response(remote, path) for remote in remotes))
-    found = zip(answers, (remote.address for remote in remotes), strict=True)
+    responses = await asyncio.gather(*(_fetch_peer_response(remote, path) for remote in remotes))
+    found = zip(responses, (remote.address for remote in remotes), strict=True)
     return next((one for one in found if one[0] is not None), (None, None))
 
 
@@ -51,15 +51,15 @@ async def _fetch_peer_response(remote: PeerClient, path: str) -> Answer | None:
 async def _read_response(remote: PeerClient, request: Request) -> Answer:
     body = bytearray()
     connection = remote.connection
-    async with connection.deadline(_DEADLINE_S), connection.exchange(request) as answer:
-        fields = {name: answer.headers[name] for name in _COPIED_HEADERS if name in answer.headers}
-        digest = answer.headers.get(REQUEST_DIGEST_HEADER, "")
-        async for piece in answer.pieces:
+    async with connection.deadline(_DEADLINE_S), connection.exchange(request) as response:
+        fields = {name: response.headers[name] for name in _COPIED_HEADERS if name in response.headers}
+        digest = response.headers.get(REQUEST_DIGEST_HEADER, "")
+        async for piece in response.pieces:
             body += piece
             if len(body) > MAX_BLOBS_JSON:
                 raise BadRequestError(f"{remote.address} sent a stored response that is too large")
     with suppress(ValueError):
-        return Answer(0, bytes.fromhex(digest), answer.status, fields, bytes(body))
+        return Answer(0, bytes.fromhex(digest), response.status, fields, bytes(body))
     raise BadRequestError(
         f"{remote.address} sent a stored response with an invalid request digest"
     )
