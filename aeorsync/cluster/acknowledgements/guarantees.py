@@ -251,8 +251,8 @@ class Guarantees:
         # Recount each time, because a peer may have reported members that this node did not know.
         voters = await self.voters()
         gaps = voters.gaps_of_reading(path)
-        answered = (done & self.positions.voting() - gaps.unsure) | voters.here
-        return is_enough("quorum", answered, voters.members - gaps.absent, voters.own)
+        responded = (done & self.positions.voting() - gaps.unsure) | voters.here
+        return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
 
     def progress(self, node_id: int) -> PeerProgress | None:
         """Return a peer's replication lag; None if it has reported no position. Blocking."""
