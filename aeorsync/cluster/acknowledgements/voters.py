@@ -82,15 +82,15 @@ class Voters(msgspec.Struct, frozen=True):
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
         known = [(key, self._exclusions_for_key(key)) for key in keys]
-        found = {gap for _, gap in known} or {self.unsure}
-        return found.union(*(self._gaps_of_content(key, gap) for key, gap in known))
+        found = {exclusion for _, exclusion in known} or {self.unsure}
+        return found.union(*(self._gaps_of_content(key, exclusion) for key, exclusion in known))
 
-    def _gaps_of_content(self, key: bytes, gap: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
+    def _gaps_of_content(self, key: bytes, exclusion: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
         """Return the exclusions for the content of a path, if not all nodes store it."""
-        keepers = None if self.placement is None else self.placement.holders(from_key(key))
-        if keepers is None:
+        holders = None if self.placement is None else self.placement.holders(from_key(key))
+        if holders is None:
             return ()
-        return (QuorumExclusions(gap.absent | self.members.difference(keepers), gap.unsure),)
+        return (QuorumExclusions(exclusion.absent | self.members.difference(holders), exclusion.unsure),)
 
     def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[QuorumExclusions]:
         """Return the content exclusions for a retried write at a path; None means any path."""
@@ -187,10 +187,10 @@ class Positions:
         this node has restarted     no position is known until the peers report theirs again
     """
 
-    def __init__(self, repository: Repository, is_there: Callable[[int, bool], bool]) -> None:
+    def __init__(self, repository: Repository, is_receiving: Callable[[int, bool], bool]) -> None:
         """``is_receiving`` returns whether a peer receives changes, given whether it listens."""
         self._repository = repository
-        self._is_there = is_there
+        self._is_there = is_receiving
         self.age = 0  # how often the filters between this node and a peer have changed
         self._known: dict[int, Position] = {}
         self._listening: Counter[int] = Counter()
@@ -262,10 +262,10 @@ class Positions:
         """Return all members that any peer knows."""
         return frozenset().union(*(position.members for position in self._known.values()))
 
-    def holders(self, seq: int, age: int, gaps: QuorumExclusions) -> Nodes:
+    def holders(self, seq: int, age: int, exclusions: QuorumExclusions) -> Nodes:
         """Return the peers that have the write with this number; see `Position.covers`."""
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
-        return frozenset(held - gaps.absent - gaps.unsure)
+        return frozenset(held - exclusions.absent - exclusions.unsure)
 
     def voting(self) -> Nodes:
         """Return the peers that report that they vote."""
@@ -304,14 +304,14 @@ class OwnVote:
         roster: Roster,
         positions: Positions,
         linked: Callable[[], Container[int]],
-        tell: Callable[[], None],
+        notify_peers: Callable[[], None],
     ) -> None:
         """``notify_peers`` is called when this node starts to vote."""
         self._repository = repository
         self._roster = roster
         self._positions = positions
         self._linked = linked
-        self._tell = tell
+        self._tell = notify_peers
         self._votes: bool | None = None
         self._has_crashed = False
         self._pulled_from: set[int] = set()
@@ -320,8 +320,8 @@ class OwnVote:
     async def is_voting(self) -> bool:
         """Return whether this node votes."""
         if self._votes is None:
-            said = await bridge.run(JOINING.read, self._repository)
-            self._votes, self._has_crashed = said is None, said == CRASHED
+            stored = await bridge.run(JOINING.read, self._repository)
+            self._votes, self._has_crashed = stored is None, stored == CRASHED
         return self._votes and not self._repository.placement.has_lost
 
     async def standing(self) -> Standing:
@@ -375,8 +375,8 @@ class OwnVote:
             return
         async with self._lock:
             others = await self._others()
-            told = {node: self._positions.at(node) for node in others}
-            joining = {node for node, one in told.items() if one is not None and not one.votes}
+            positions = {node: self._positions.at(node) for node in others}
+            joining = {node for node, one in positions.items() if one is not None and not one.votes}
             proven = self._pulled_from & self._positions.voting() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
             # If all voters were removed, no majority can hold any other writes.
