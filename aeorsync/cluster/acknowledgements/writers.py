@@ -57,9 +57,9 @@ class WaitingWriter:
         keys = list(draft.edited)
         if self._level_at is not None:
             self.level = reduce(strictest, map(self._level_at, keys), self.level)
-        gaps = voters.gaps(keys)
-        self._writers.require_quorum(self.level, gaps)
-        self.gaps |= gaps
+        exclusions = voters.gaps(keys)
+        self._writers.require_quorum(self.level, exclusions)
+        self.gaps |= exclusions
         self.has_edited |= bool(keys)
         if len(self.gaps) > _MAX_GAPS:
             self.gaps = {voters.unsure}
@@ -132,12 +132,12 @@ class Writers:
         """End a request."""
         self._waiting.pop(writer, None)
 
-    def require_quorum(self, level: Level, gaps: set[QuorumExclusions]) -> None:
+    def require_quorum(self, level: Level, exclusions: set[QuorumExclusions]) -> None:
         """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
         reachable = self._positions.reachable() | voters.here
-        for gap in gaps:
-            asked, present = voters.members - gap.absent, reachable - gap.unsure
+        for exclusion in exclusions:
+            asked, present = voters.members - exclusion.absent, reachable - exclusion.unsure
             if not is_enough(level, present, asked, voters.own):
                 others = len(present & asked - {voters.own})
                 there = f"only {_format_other_nodes(others)}" if others else "no other node"
@@ -204,16 +204,16 @@ class Writers:
         return all(
             is_enough(
                 writer.level,
-                self._positions.holders(writer.seq, writer.age, gap) | voters.here,
-                voters.members - gap.absent,
+                self._positions.holders(writer.seq, writer.age, exclusion) | voters.here,
+                voters.members - exclusion.absent,
                 voters.own,
             )
-            for gap in writer.gaps
+            for exclusion in writer.gaps
         )
 
     def _holders(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
-        held = [self._positions.holders(writer.seq, writer.age, gap) for gap in writer.gaps]
+        held = [self._positions.holders(writer.seq, writer.age, exclusion) for exclusion in writer.gaps]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
