@@ -67,7 +67,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     # forks.
     shows_system: bool = False
     # Node id of the reader, so that its own changes are not echoed back; 0 to include them.
-    asker: int = 0
+    reader_id: int = 0
     includes_tombstones: bool = False  # whether a listing includes tombstones
     access: Access = EVERYTHING  # the permissions of the reader's API key
     given: PeerScope = ALL  # the paths that this node's filters allow for the reader
@@ -267,7 +267,7 @@ def _read_feed(
     found = group_spans(rows)
     kept_back = any(reader_filter.hides_path(span.key) for span in found)
     for at, span in enumerate(found):
-        is_echo = reader_filter.asker != 0 and span.via == reader_filter.asker
+        is_echo = reader_filter.reader_id != 0 and span.via == reader_filter.reader_id
         if is_echo or not reader_filter.passes(span.key):
             continue
         # All rows before the first one of the next span are about paths that were yielded.

@@ -169,7 +169,7 @@ class _Push:
         self.reader_filter = ReaderFilter(
             given=scope_of_all([context.link]),
             shows_system=True,
-            asker=0 if context.asker is None else context.link.peer_id,
+            reader_id=0 if context.asker is None else context.link.peer_id,
             includes_tombstones=True,
         )
         self.report = PushReport()

@@ -195,7 +195,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
     return ReaderFilter(
         wanted=wanted,
         shows_system=is_peer or (request.include_system and call.caller.is_root),
-        asker=_requesting_node(call, request) if is_peer else 0,
+        reader_id=_requesting_node(call, request) if is_peer else 0,
         includes_tombstones=in_frames,
         access=call.caller.access,
         given=scope_of_caller(call),

@@ -89,7 +89,7 @@ def test_entries_from_a_node_are_not_echoed_back_to_it(history: list[Operation],
     source, target = memory_repository(node=5), memory_repository(node=7)
     for operation in history[:at]:
         perform(target, operation)
-    sieve = ReaderFilter(shows_system=True, includes_tombstones=True, asker=5)
+    sieve = ReaderFilter(shows_system=True, includes_tombstones=True, reader_id=5)
     reader = FrameReader(target, sieve)
     reader.catch_up()
     before = len(reader.told)

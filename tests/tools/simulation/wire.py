@@ -110,7 +110,7 @@ class Wire:
         sieve = ReaderFilter(
             Filter.parse(tuple(paths) if paths else None, tuple(excludes) if excludes else None),
             shows_system=True,
-            asker=asker or 0,
+            reader_id=asker or 0,
             includes_tombstones=True,
             given=self._given,
         )
