@@ -70,20 +70,20 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     reader_id: int = 0
     includes_tombstones: bool = False  # whether a listing includes tombstones
     access: Access = EVERYTHING  # the permissions of the reader's API key
-    given: PeerScope = ALL  # the paths that this node's filters allow for the reader
+    peer_scope: PeerScope = ALL  # the paths that this node's filters allow for the reader
 
     @property
     def rules(self) -> Access:
         """The access rules that apply to the reader."""
-        return self.access if self.given.is_everything else self.given.access
+        return self.access if self.peer_scope.is_everything else self.peer_scope.access
 
     def hides_path(self, key: bytes) -> bool:
         """Return whether the filters of this node hide a path from the reader."""
-        return not (self.given.is_everything or is_wanted(self.given.filter, key))
+        return not (self.peer_scope.is_everything or is_wanted(self.peer_scope.filter, key))
 
     def prefixes(self) -> list[bytes]:
         """Return the key prefixes to list, in tree order; none is a prefix of another."""
-        if self.shows_system or not self.given.is_everything:
+        if self.shows_system or not self.peer_scope.is_everything:
             return [b""]  # a peer also needs system records and the hidden-change flag
         keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.path_prefixes())
         found: list[bytes] = []
@@ -97,13 +97,13 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         if is_system_key(key) and not self.shows_system:
             return False
         may_read = self.access.is_unrestricted or self.access.may(from_key(key), Op.READ)
-        return may_read and is_wanted(self.wanted, key) and is_wanted(self.given.filter, key)
+        return may_read and is_wanted(self.wanted, key) and is_wanted(self.peer_scope.filter, key)
 
     def names_hidden_path(self, step: "Step") -> bool:
         """Return whether a step is a move record whose source or destination is filtered out."""
         if step.key is None or not move_records.is_record(step.key) or step.entry is None:
             return False
-        filters = self.wanted, self.given.filter
+        filters = self.wanted, self.peer_scope.filter
         others = (version.target for version in step.entry.versions)
         return not all(one.passes(path) for path in others for one in filters)
 

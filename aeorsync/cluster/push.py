@@ -167,7 +167,7 @@ class _Push:
         begin = ahead or (None if mark is None else mark.cursor)
         self.cursor = None if begin is None else parse_cursor(begin)  # where the next page begins
         self.reader_filter = ReaderFilter(
-            given=scope_of_all([context.link]),
+            peer_scope=scope_of_all([context.link]),
             shows_system=True,
             reader_id=0 if context.asker is None else context.link.peer_id,
             includes_tombstones=True,

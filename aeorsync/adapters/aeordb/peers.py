@@ -182,7 +182,7 @@ class AeordbPeers:
         since = request.since
         pullers = AeordbPullers(links, rights, self._book, LinkStore(self._repository))
         puller = await pullers.find(request)
-        reader_filter = msgspec.structs.replace(request.reader_filter, given=puller.given)
+        reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.given)
         if not puller.is_ready:
             head = self._repository.head
             root = since or format_token(0, 0, start(self._repository, head))
@@ -199,7 +199,7 @@ class AeordbPeers:
 
     def page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
         """Return one page of changes for a peer connection. Blocking."""
-        repository, book, mark = self._repository, self._book, reader_filter.given.mark
+        repository, book, mark = self._repository, self._book, reader_filter.peer_scope.mark
         token = None if since is None else parse_token(since)
         if token is not None and token.given not in {"", mark}:
             # The connection's filters changed, so the peer may need paths that it never received.

@@ -138,7 +138,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         note_pull(call)
         cursor = None
         if request.cursor is not None:
-            cursor = parse_cursor(request.cursor, reader_filter.given.mark)
+            cursor = parse_cursor(request.cursor, reader_filter.peer_scope.mark)
         options = _options(call, request, reader_filter)
         body, named = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
@@ -198,7 +198,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
         reader_id=_requesting_node(call, request) if is_peer else 0,
         includes_tombstones=in_frames,
         access=call.caller.access,
-        given=scope_of_caller(call),
+        peer_scope=scope_of_caller(call),
     )
 
 
@@ -239,7 +239,7 @@ _NONE = DiffOptions()
 def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
     query = Query.from_call(call)
     is_peer = call.caller.is_peer
-    is_whole = reader_filter.wanted.accepts_everything and reader_filter.given.is_everything
+    is_whole = reader_filter.wanted.accepts_everything and reader_filter.peer_scope.is_everything
     knows = request.knowledge and is_peer and is_whole
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
@@ -264,7 +264,7 @@ def _frames(
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
     known = to_vector(repository.known_versions()) if options.knows else None
-    given = reader_filter.given
+    given = reader_filter.peer_scope
     most = None if given.is_everything else _MAX_GIVEN
     page = read_page(repository, cursor, reader_filter, most, options.held)
     head, same = page.head, options.same

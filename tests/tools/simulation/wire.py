@@ -112,7 +112,7 @@ class Wire:
             shows_system=True,
             reader_id=asker or 0,
             includes_tombstones=True,
-            given=self._given,
+            peer_scope=self._given,
         )
         place = None if cursor is None else parse_cursor(cursor, self._given.mark)
         roots = None if held is None else (held[0].hex(), held[1].hex())
