@@ -73,7 +73,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     peer_scope: PeerScope = ALL  # the paths that this node's filters allow for the reader
 
     @property
-    def rules(self) -> Access:
+    def effective_access(self) -> Access:
         """The access rules that apply to the reader."""
         return self.access if self.peer_scope.is_everything else self.peer_scope.access
 

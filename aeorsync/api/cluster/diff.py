@@ -143,7 +143,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, named = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
-        await call.node.files.chunk_access.allow_temporarily(reader_filter.rules, named)
+        await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, named)
         return await framed_response(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
@@ -158,7 +158,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
             return json_response(told)
         since, reader_filter = told.since, told.reader_filter
     root = call.node.repository.head.root.hex()
-    if since == root and reader_filter.rules.is_unrestricted:
+    if since == root and reader_filter.effective_access.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
         return json_response(
             msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
@@ -169,7 +169,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     else:
         body, named = await with_async_recovery(call.node, partial(call.run_queued, page))
     call.memory.reserve(len(body))
-    await call.node.files.chunk_access.allow_temporarily(reader_filter.rules, named)
+    await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, named)
     return Response(body, media_type="application/json")
 
 
@@ -361,7 +361,7 @@ def _page(
     *,
     is_peer: bool,
 ) -> tuple[bytes, set[bytes]]:
-    repository, positions = node.repository, FeedPositions(node.seal_secret, reader_filter.rules)
+    repository, positions = node.repository, FeedPositions(node.seal_secret, reader_filter.effective_access)
     with repository.view() as view:
         head = view.head
         base = _find_page_start(repository, head, since, positions)
@@ -397,7 +397,7 @@ def _page(
 
 def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:
     """Return a digest of the conflict policies of the folders visible to the reader."""
-    return node.repository.policies.table.conflict_fingerprint(reader_filter.rules.may_list)
+    return node.repository.policies.table.conflict_fingerprint(reader_filter.effective_access.may_list)
 
 
 # One page of JSON
