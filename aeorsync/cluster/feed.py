@@ -81,7 +81,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         """Return whether the filters of this node hide a path from the reader."""
         return not (self.peer_scope.is_everything or is_wanted(self.peer_scope.filter, key))
 
-    def prefixes(self) -> list[bytes]:
+    def key_prefixes(self) -> list[bytes]:
         """Return the key prefixes to list, in tree order; none is a prefix of another."""
         if self.shows_system or not self.peer_scope.is_everything:
             return [b""]  # a peer also needs system records and the hidden-change flag
@@ -228,7 +228,7 @@ def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter)
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
         for key, data in _read_prefixes(
-            partial(read, system=True), reader_filter.prefixes(), cursor.key
+            partial(read, system=True), reader_filter.key_prefixes(), cursor.key
         ):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
