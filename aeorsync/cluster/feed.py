@@ -92,7 +92,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
                 found.append(key)
         return found
 
-    def passes(self, key: bytes) -> bool:
+    def allows_key(self, key: bytes) -> bool:
         """Return whether the reader gets the changes of a path."""
         if is_system_key(key) and not self.shows_system:
             return False
@@ -232,7 +232,7 @@ def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter)
         ):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
-            if reader_filter.passes(key):
+            if reader_filter.allows_key(key):
                 yield Step(here, key, stored=data, kept_back=kept_back)
             scanned += 1
             if scanned >= MAX_SCAN:
@@ -268,7 +268,7 @@ def _read_feed(
     kept_back = any(reader_filter.hides_path(span.key) for span in found)
     for at, span in enumerate(found):
         is_echo = reader_filter.reader_id != 0 and span.via == reader_filter.reader_id
-        if is_echo or not reader_filter.passes(span.key):
+        if is_echo or not reader_filter.allows_key(span.key):
             continue
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first - 1 if at + 1 < len(found) else end

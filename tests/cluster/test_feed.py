@@ -86,7 +86,7 @@ def test_spans_cover_every_row_and_are_ordered_by_their_first_row(
 def test_reader_filter_passes_only_requested_paths(
     path: str, sieve: ReaderFilter, *, passes: bool
 ) -> None:
-    assert sieve.passes(to_key(parse(path, allow_system=True))) is passes
+    assert sieve.allows_key(to_key(parse(path, allow_system=True))) is passes
 
 
 NAMES = ["a", "a b", "a.private", "ab", "a\u00a1", "b", "ä", "a*"]

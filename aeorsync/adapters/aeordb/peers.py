@@ -216,7 +216,7 @@ class AeordbPeers:
                 step = Step(cursor, key, found=view.entry(key))
                 if not page.has_room_for(step):
                     break
-                if reader_filter.passes(key):
+                if reader_filter.allows_key(key):
                     filler.add(step)
             for step in walk(repository, view, cursor, reader_filter):
                 if not page.has_room_for(step):
