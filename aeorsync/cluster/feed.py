@@ -135,7 +135,7 @@ class FeedRange(msgspec.Struct, frozen=True):
 
     key: bytes
     first: int  # number of the first row
-    was: int  # kind of the entry before that row; 0 if there was none
+    previous_kind: int  # kind of the entry before that row; 0 if there was none
     kinds: frozenset[int]  # every kind that the entry had before, between and after the rows
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
 
@@ -155,7 +155,7 @@ def group_spans(rows: Iterable[Change]) -> list[FeedRange]:
 
 def deleted_kinds(span: FeedRange, now: int, *, exact: bool) -> set[int]:
     """Return the entry kinds to report as deleted; ``now`` is the current kind."""
-    had = {span.was} if exact else span.kinds
+    had = {span.previous_kind} if exact else span.kinds
     return set(had - {0, now})
 
 

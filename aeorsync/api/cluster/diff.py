@@ -475,7 +475,7 @@ class DiffPage:
         now = visible.winner.kind if visible is not None and visible.is_live else 0
         was = 0
         if step.span is not None:
-            was = step.span.was
+            was = step.span.previous_kind
             for kind in deleted_kinds(step.span, now, exact=self._exact):
                 self._count_change(path)
                 self._deletions_of(kind).append(PathOnly(path))
