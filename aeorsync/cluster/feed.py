@@ -134,7 +134,7 @@ class FeedRange(msgspec.Struct, frozen=True):
     """A span: all rows about one path in a range of the feed, combined."""
 
     key: bytes
-    first: int  # number of the first row
+    first_seq: int  # number of the first row
     previous_kind: int  # kind of the entry before that row; 0 if there was none
     kinds: frozenset[int]  # every kind that the entry had before, between and after the rows
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
@@ -271,7 +271,7 @@ def _read_feed(
         if is_echo or not reader_filter.allows_key(span.key):
             continue
         # All rows before the first one of the next span are about paths that were yielded.
-        reached = found[at + 1].first - 1 if at + 1 < len(found) else end
+        reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
         here = msgspec.structs.replace(cursor, seq=reached)
         yield Step(here, span.key, span, found=view.entry(span.key), kept_back=kept_back)
     yield Step(msgspec.structs.replace(cursor, seq=end), kept_back=kept_back)

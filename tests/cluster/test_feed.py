@@ -64,10 +64,10 @@ def test_spans_cover_every_row_and_are_ordered_by_their_first_row(
         here[key] = now
     found = group_spans(rows)
     assert {span.key for span in found} == set(here)
-    assert [span.first for span in found] == sorted(span.first for span in found)
+    assert [span.first_seq for span in found] == sorted(span.first_seq for span in found)
     for span in found:
         own = [row for row in rows if row.key == span.key]
-        assert (span.first, span.previous_kind, span.via) == (own[0].seq, own[0].was, own[-1].via)
+        assert (span.first_seq, span.previous_kind, span.via) == (own[0].seq, own[0].was, own[-1].via)
         assert span.kinds == {kind for row in own for kind in (row.was, row.now)} - {0}
 
 
