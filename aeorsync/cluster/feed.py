@@ -169,7 +169,7 @@ class Step(msgspec.Struct, frozen=True, dict=True):
     # The present entry, in the feed; None also if it was deleted and its tombstone has been
     # dropped.
     found: Entry | None = None
-    kept_back: bool = False  # whether the filters of this node have hidden any change so far
+    has_hidden_changes: bool = False  # whether the filters of this node have hidden any change so far
 
     @cached_property
     def entry(self) -> Entry | None:
@@ -233,12 +233,12 @@ def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter)
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
             if reader_filter.allows_key(key):
-                yield Step(here, key, stored=data, kept_back=kept_back)
+                yield Step(here, key, stored=data, has_hidden_changes=kept_back)
             scanned += 1
             if scanned >= MAX_SCAN:
-                yield Step(here, kept_back=kept_back)
+                yield Step(here, has_hidden_changes=kept_back)
                 return
-    yield Step(Cursor(cursor.epoch, cursor.seq), kept_back=kept_back)
+    yield Step(Cursor(cursor.epoch, cursor.seq), has_hidden_changes=kept_back)
 
 
 def _read_prefixes(
@@ -273,8 +273,8 @@ def _read_feed(
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
         here = msgspec.structs.replace(cursor, seq=reached)
-        yield Step(here, span.key, span, found=view.entry(span.key), kept_back=kept_back)
-    yield Step(msgspec.structs.replace(cursor, seq=end), kept_back=kept_back)
+        yield Step(here, span.key, span, found=view.entry(span.key), has_hidden_changes=kept_back)
+    yield Step(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 
 
 def senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
@@ -338,7 +338,7 @@ def read_page(
                 if items and content > max_content:
                     break
             cursor = step.cursor
-            kept_back = kept_back or step.kept_back
+            kept_back = kept_back or step.has_hidden_changes
             if step.key is not None and step.data is not None:
                 items.append((step.key, step.data))
                 size += len(step.key) + len(step.data)
