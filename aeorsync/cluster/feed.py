@@ -168,19 +168,19 @@ class Step(msgspec.Struct, frozen=True, dict=True):
     stored: bytes | None = None  # the bytes of the entry as stored, in a listing
     # The present entry, in the feed; None also if it was deleted and its tombstone has been
     # dropped.
-    found: Entry | None = None
+    current_entry: Entry | None = None
     has_hidden_changes: bool = False  # whether the filters of this node have hidden any change so far
 
     @cached_property
     def entry(self) -> Entry | None:
         """The entry, live or deleted."""
-        return self.found if self.stored is None else decode_entry(self.stored)
+        return self.current_entry if self.stored is None else decode_entry(self.stored)
 
     @cached_property
     def data(self) -> bytes | None:
         """The canonical bytes of the entry."""
-        if self.stored is None and self.found is not None:
-            return encode_entry(self.found)
+        if self.stored is None and self.current_entry is not None:
+            return encode_entry(self.current_entry)
         return self.stored
 
 
@@ -273,7 +273,7 @@ def _read_feed(
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
         here = msgspec.structs.replace(cursor, seq=reached)
-        yield Step(here, span.key, span, found=view.entry(span.key), has_hidden_changes=kept_back)
+        yield Step(here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back)
     yield Step(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 
 

@@ -213,7 +213,7 @@ class AeordbPeers:
             filler = _PageFiller(repository, book, link, page)
             # Unapplied changes come first, because they are few and already overdue.
             for key in book.pending_keys(link, b"", _MAX_RESENT_PATHS):
-                step = Step(cursor, key, found=view.entry(key))
+                step = Step(cursor, key, current_entry=view.entry(key))
                 if not page.has_room_for(step):
                     break
                 if reader_filter.allows_key(key):
