@@ -304,7 +304,7 @@ class Page(msgspec.Struct, frozen=True):
     head: Head
     # The first files (about `INLINE_FILE_LIMIT`) that were written on this node since the reader's
     # cursor. They are sent inline, because the reader is unlikely to have them.
-    fresh: list[Content] = []
+    inline_candidates: list[Content] = []
     kept_back: bool = False  # whether the filters of this node hid any change from the reader
 
 

@@ -290,7 +290,7 @@ def _frames(
         said_filters=given.said_filters,
     )
     wants_inline = _wants_inline_files(options, end.root_hash)
-    inline = inline_frames(repository, page.fresh) if wants_inline else ()
+    inline = inline_frames(repository, page.inline_candidates) if wants_inline else ()
     body = b"".join(
         (
             framing.encode(framing.Kind.HEADER, pack(header)),
