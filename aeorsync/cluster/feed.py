@@ -305,7 +305,7 @@ class Page(msgspec.Struct, frozen=True):
     # The first files (about `INLINE_FILE_LIMIT`) that were written on this node since the reader's
     # cursor. They are sent inline, because the reader is unlikely to have them.
     inline_candidates: list[Content] = []
-    kept_back: bool = False  # whether the filters of this node hid any change from the reader
+    has_hidden_changes: bool = False  # whether the filters of this node hid any change from the reader
 
 
 def read_page(

@@ -194,7 +194,7 @@ class _Push:
             knowledge=self._knowledge_after_page(page, known),
             sync_paths=link.sync_paths,
             excludes=link.effective_excludes,
-            kept_back=page.kept_back,
+            kept_back=page.has_hidden_changes,
             said_filters=link.said_filters,
         )
         frames = entry_frames(page.items)

@@ -286,7 +286,7 @@ def _frames(
         deltas=True,
         sync_paths=given.sync_paths,
         excludes=given.excludes,
-        kept_back=page.kept_back,
+        kept_back=page.has_hidden_changes,
         said_filters=given.said_filters,
     )
     wants_inline = _wants_inline_files(options, end.root_hash)
