@@ -33,7 +33,7 @@ class InlineFiles(msgspec.Struct, frozen=True):
 
     chunks: int = 0
     bytes: int = 0  # size as transferred
-    is_all: bool = False  # whether all files of the page are now stored and verified
+    has_all_files: bool = False  # whether all files of the page are now stored and verified
 
 
 NO_INLINE: Final = InlineFiles()

@@ -89,11 +89,11 @@ def test_only_a_few_stored_small_files_count_as_complete(
     ours: Repository, theirs: Repository
 ) -> None:
     here, large = ours.store_bytes(b"the same"), ours.store_bytes(noise(LARGEST_INLINE + 1))
-    assert store_inline(ours, [here], []).is_all
+    assert store_inline(ours, [here], []).has_all_files
     for other in (large, theirs.store_bytes(b"not here"), replace(here, hash=bytes(32))):
-        assert not store_inline(ours, [here, other], []).is_all
+        assert not store_inline(ours, [here, other], []).has_all_files
     # With many files, the missing chunks are looked up later in one batch.
-    assert not store_inline(ours, [here] * 1000, []).is_all
+    assert not store_inline(ours, [here] * 1000, []).has_all_files
 
 
 def test_all_inline_files_are_verified_however_many_there_are(
@@ -102,7 +102,7 @@ def test_all_inline_files_are_verified_however_many_there_are(
     contents = [theirs.store_bytes(b"%d" % number) for number in range(8 * INLINE_FILE_LIMIT)]
     assert store_inline(
         ours, contents, chunks_in(b"".join(inline_frames(theirs, contents)))
-    ).is_all
+    ).has_all_files
 
 
 def test_only_recent_local_writes_are_inlined(

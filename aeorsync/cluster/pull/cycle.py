@@ -259,7 +259,7 @@ async def fetch(
         await fetch_manifests(repository, remote, manifests)
     if contents := plan.needed:
         progress.plan(contents)
-    if not contents or inline.is_all:
+    if not contents or inline.has_all_files:
         progress.left = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
     pasts = {
