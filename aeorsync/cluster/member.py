@@ -118,7 +118,7 @@ class Member:
         self.roles.apply_settings(role)
         self.rights = WriteRights(self.node_id, lambda: repository.policies.table, self.roles.all)
         self.absence = Absence(repository, wall, grave_retention_s)
-        self.shut_out = RejectionState(repository)
+        self.rejection = RejectionState(repository)
         self._own_url = own_url
         stats = stats or SyncStats(wall=wall)
         self._tombstones: TombstoneCollector | None = None
@@ -139,7 +139,7 @@ class Member:
             commits,
             self.roster,
             self.absence,
-            self.shut_out,
+            self.rejection,
             knowledge_s,
             defaults,
             self.rights,
@@ -165,7 +165,7 @@ class Member:
 
     async def start(self) -> None:
         """Run the stored links, those that are added later, and the background tasks."""
-        await self.shut_out.begin()
+        await self.rejection.begin()
         await self.absence.begin()
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)
@@ -197,12 +197,12 @@ class Member:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
             await bridge.run(self.roles.all)
-        await self.shut_out.renew()
-        return self.shut_out.reason or self.roles.refusal()
+        await self.rejection.renew()
+        return self.rejection.reason or self.roles.refusal()
 
     def write_refusal_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
-        reason = self.shut_out.reason or self.roles.refusal()
+        reason = self.rejection.reason or self.roles.refusal()
         writers = () if reason else self._context.repository.policies.at(path).writers
         if not writers or has_writer(writers, self.roster.gone() | self.roles.leaving()):
             return reason

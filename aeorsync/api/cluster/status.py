@@ -90,7 +90,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             seq=head.seq,
             version=__version__,
             absence=member.absence.pending_check(),
-            shut_out=member.shut_out.reason,
+            shut_out=member.rejection.reason,
             name=names.get(member.node_id),
             address=node.address,
             cluster=node.cluster,

@@ -14,7 +14,7 @@ routes = Routes()
 @routes.add("GET", "/system/health", access=Access.OPEN, needs_ready=False, is_watched=True)
 async def health(call: Call) -> Json[HealthReply]:
     """Get the node's health, based on its disk, exposed keys and cluster membership."""
-    if call.node.member.shut_out.reason is not None:
+    if call.node.member.rejection.reason is not None:
         return json_response(HealthReply("unhealthy", __version__))
     status = disk_status(await bridge.run(disk_used_fraction, call.node.folder))
     if status == "healthy" and any(key.is_valid for key in call.node.files.exposed_keys.found):
@@ -30,7 +30,7 @@ async def ready(call: Call) -> Json[ReadyReply]:
     During startup and shutdown, `api.web.startup_gate` responds. After a 503, load balancers
     should use another node.
     """
-    if reason := call.node.member.shut_out.reason:
+    if reason := call.node.member.rejection.reason:
         raise UnavailableError(f"not ready: {reason}")
     folder = None if call.node.repository.store.is_shared else call.node.folder
     if folder is not None and not await bridge.run(is_accessible, folder):
