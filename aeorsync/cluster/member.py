@@ -152,7 +152,7 @@ class Member:
         # Fetches chunks that a client reads and that are not stored locally.
         self.source = ContentFetcher(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
-        self.keeper = Rebalancer(self.holdings, self.source, defaults.replace_after_s)
+        self.rebalancer = Rebalancer(self.holdings, self.source, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)
@@ -174,7 +174,7 @@ class Member:
         supervisor.start("source", self.source.run)
         supervisor.start("past trees", self.past.run)
         supervisor.start("presence", self._watch.run)
-        supervisor.start("placement", self.keeper.run)
+        supervisor.start("placement", self.rebalancer.run)
         supervisor.start("leaving", self.leaving.run)
         supervisor.start("absence", self.absence.run)
         supervisor.start("mesh", self.mesh.run)

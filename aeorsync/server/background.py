@@ -109,7 +109,7 @@ class BackgroundServices:
         )
         await node.member.add_peers(self.settings.peers)
         await open_task_queue(node)
-        node.member.keeper.on_change = partial(announce_placement, node)
+        node.member.rebalancer.on_change = partial(announce_placement, node)
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)

@@ -180,7 +180,7 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
     failed = sorted(placement.failed)  # read before the moves, which must not be older
     return PlacementReply(
         [_folder(placement, rule, some, names, partitions) for rule, some in folders.items()],
-        node.member.keeper.moves,
+        node.member.rebalancer.moves,
         failed=failed,
         leaving=sorted(placement.leaving),
         complete=sorted(complete),
@@ -242,7 +242,7 @@ async def work_of_all(node: Node) -> list[NodeWork]:
 
 
 def _own_work(node: Node) -> NodeWork:
-    return NodeWork(node.member.node_id, node.member.keeper.moves, node.member.leaving.state)
+    return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.leaving.state)
 
 
 async def _work_of(link: Link) -> list[NodeWork]:

@@ -99,7 +99,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             search=None if node.search is None else await bridge.run(node.search.state),
             exposed_keys=node.files.exposed_keys.found,
             held_back=node.repository.store.held_back,
-            lost_packs=_not_ready_message(member.keeper.moves) if has_lost else None,
+            lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
             full_disk=disk_warning(await bridge.run(disk_used_fraction, node.folder)),
             old_versions=await bridge.run(eviction.describe, node.repository, node.wall.now_ms()),
         )

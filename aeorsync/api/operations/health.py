@@ -36,5 +36,5 @@ async def ready(call: Call) -> Json[ReadyReply]:
     if folder is not None and not await bridge.run(is_accessible, folder):
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
     if call.node.repository.placement.has_lost:
-        raise UnavailableError(f"not ready: {call.node.member.keeper.moves.recovery_message}")
+        raise UnavailableError(f"not ready: {call.node.member.rebalancer.moves.recovery_message}")
     return json_response(ReadyReply())

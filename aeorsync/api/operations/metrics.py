@@ -72,7 +72,7 @@ async def show_metrics(call: Call) -> Response:
         sync_health=_node_sync_health(node),
         queued_writes=node.repository.waiting,
         streams=node.bus.listeners,
-        moves=node.member.keeper.moves,
+        moves=node.member.rebalancer.moves,
         search=None if node.search is None else await bridge.run(node.search.state),
     )
     text = await bridge.run(_render, node, facts)
