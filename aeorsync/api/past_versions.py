@@ -85,7 +85,7 @@ async def fetch_missing_contents(
     missing = await bridge.run(lambda: list(_incomplete_contents(node, find())))
     if missing:
         with suppress(UnavailableError):
-            await node.member.past.fetch_contents(missing)
+            await node.member.snapshot_trees.fetch_contents(missing)
         missing = await bridge.run(lambda: list(_incomplete_contents(node, missing)))
     return missing
 

@@ -155,8 +155,8 @@ class Member:
         self.rebalancer = Rebalancer(self.holdings, self.source, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
-        self.past = SnapshotTrees(repository, whole)
-        self.leaving = Departure(self._context, self.holdings, self.guarantees, self.past)
+        self.snapshot_trees = SnapshotTrees(repository, whole)
+        self.leaving = Departure(self._context, self.holdings, self.guarantees, self.snapshot_trees)
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
@@ -172,7 +172,7 @@ class Member:
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
         supervisor.start("role", partial(bridge.run, self.roles.tell))
         supervisor.start("source", self.source.run)
-        supervisor.start("past trees", self.past.run)
+        supervisor.start("past trees", self.snapshot_trees.run)
         supervisor.start("presence", self._watch.run)
         supervisor.start("placement", self.rebalancer.run)
         supervisor.start("leaving", self.leaving.run)

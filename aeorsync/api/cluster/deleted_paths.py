@@ -196,7 +196,7 @@ async def _fetch_missing_contents(node: Node, versions: Sequence[Version]) -> No
     contents = list({one.content for one in versions if one.kind == Kind.FILE})
     if contents:
         with suppress(UnavailableError, CorruptError):
-            await node.member.past.fetch_contents(contents)
+            await node.member.snapshot_trees.fetch_contents(contents)
 
 
 def _reply(

@@ -135,7 +135,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     last = await bridge.run(_last_deleted, call.node, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
-            await call.node.member.past.fetch_contents([last.content])
+            await call.node.member.snapshot_trees.fetch_contents([last.content])
     held = await with_recovery(call.node, _verify_restorable, call.node, path)
 
     def operation(draft: Draft) -> Version:
@@ -262,7 +262,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         raise operations.nothing_deleted(path)
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
-        await node.member.past.fetch_contents(list(contents))
+        await node.member.snapshot_trees.fetch_contents(list(contents))
     intact = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
     restorable: list[Deleted] = []
