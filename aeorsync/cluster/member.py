@@ -150,9 +150,9 @@ class Member:
 
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
         # Fetches chunks that a client reads and that are not stored locally.
-        self.source = ContentFetcher(repository, self.connections)
+        self.content_fetcher = ContentFetcher(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
-        self.rebalancer = Rebalancer(self.holdings, self.source, defaults.replace_after_s)
+        self.rebalancer = Rebalancer(self.holdings, self.content_fetcher, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTrees(repository, whole)
@@ -171,7 +171,7 @@ class Member:
         await self.links.start(supervisor)
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
         supervisor.start("role", partial(bridge.run, self.roles.tell))
-        supervisor.start("source", self.source.run)
+        supervisor.start("source", self.content_fetcher.run)
         supervisor.start("past trees", self.snapshot_trees.run)
         supervisor.start("presence", self._watch.run)
         supervisor.start("placement", self.rebalancer.run)

@@ -182,5 +182,5 @@ async def test_read_of_a_lost_chunk_is_forwarded_to_the_leader_for_repair(both: 
         store.put_chunks(kept)
         return True
 
-    with patch.object(node.member.source, "fetch_chunks", bring):
+    with patch.object(node.member.content_fetcher, "fetch_chunks", bring):
         assert (await both.client.get("/files/a.bin")).content == data

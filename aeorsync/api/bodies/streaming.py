@@ -247,10 +247,10 @@ class BlockingFileReader:
 
     def fetch_chunks(self, chunks: Collection[bytes]) -> bool:
         """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
-        return self._run_on_loop(self._node.member.source.fetch_chunks(chunks))
+        return self._run_on_loop(self._node.member.content_fetcher.fetch_chunks(chunks))
 
     def _fetch_lost(self, lost: LostChunkError) -> bool:
-        return self._run_on_loop(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
+        return self._run_on_loop(self._node.member.content_fetcher.fetch_chunks(lost.chunks, lost.ahead))
 
     def _run_on_loop(self, fetching: Coroutine[Any, Any, bool]) -> bool:
         future = asyncio.run_coroutine_threadsafe(fetching, self._loop)
@@ -304,7 +304,7 @@ async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T
         try:
             return await read()
         except LostChunkError as error:
-            fetch = node.member.source.fetch_chunks
+            fetch = node.member.content_fetcher.fetch_chunks
             if _is_refetch_futile(node, tried, error) or not await fetch(
                 error.chunks, error.ahead
             ):

@@ -247,7 +247,7 @@ async def _stream_json(
     for at in range(0, len(pairs), step):
         some = pairs[at : at + step]
         if is_limited:
-            await node.member.source.fetch_chunks([name for _, name in some])
+            await node.member.content_fetcher.fetch_chunks([name for _, name in some])
         async for encoded in _batches(some, lambda part: _encode_batch(node.repository, part)):
             if encoded:
                 yield separator + b",".join(encoded)
@@ -320,7 +320,7 @@ async def _stream_frames(
         for at in range(0, len(lost), _FETCHED):
             # Even if this fails for some chunks, others may be here now.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
-            await node.member.source.fetch_chunks(part, ahead)
+            await node.member.content_fetcher.fetch_chunks(part, ahead)
             async for (frames,) in _batches(part, joined):
                 yield bytes(frames)
     except AeorError as error:

@@ -256,7 +256,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
         return chunks if chunks and _may_be_evicted(node, request.path, version_id) else []
 
     sample = (await bridge.run(evicted_chunks))[:1]
-    if sample and not await node.member.source.fetch_chunks(sample):
+    if sample and not await node.member.content_fetcher.fetch_chunks(sample):
         raise LostChunkError(f"version {version_id} lacks a chunk", sample)
 
 

@@ -137,7 +137,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))
-        await node.member.source.fetch_chunks(lost)
+        await node.member.content_fetcher.fetch_chunks(lost)
     missing = await bridge.run(node.repository.missing, lost)
     return {
         "chunks": found.chunks,

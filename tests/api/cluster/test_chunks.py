@@ -237,7 +237,7 @@ def test_unreadable_base_is_ignored(held: Browser) -> None:
 def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -> None:
     """Under a second of work; minutes if it grows with the square of their number."""
     asked = [number.to_bytes(32) for number in range(60_000)]
-    call.here.node.member.source.fetch_chunks = AsyncMock()
+    call.here.node.member.content_fetcher.fetch_chunks = AsyncMock()
     began = time.process_time()
     with patch.object(chunks, "_recoverable_chunks", lambda _, lacking: list(lacking)):
         frames = chunks._stream_frames(
