@@ -276,7 +276,7 @@ class Member:
             responder_id = await fetch_node_id(self._context, address)
         return await self.links.change(node_id, {**changes, "meshed": False}, responder_id)
 
-    async def identify(self, address: str) -> int | None:
+    async def fetch_node_id_at(self, address: str) -> int | None:
         """Return the id of the cluster node at an address; None if no node responds."""
         return await fetch_node_id(self._context, address)
 

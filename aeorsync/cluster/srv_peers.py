@@ -96,7 +96,7 @@ class SrvPeers:
         Returns the id of the node; None if no node responds.
         """
         member = self._member
-        node_id = await member.identify(address)
+        node_id = await member.fetch_node_id_at(address)
         if node_id in {None, member.node_id}:
             return node_id
         member.links.discovery.remember_address(node_id, address)

@@ -143,7 +143,7 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> 
     location = order.url or order.hostname  # a known node may be given by name instead
     # A node identifies itself only if it belongs to this cluster.
     if order.authorization is not None and (
-        known is None or await node.member.identify(_route_to_url(call, location)) != known
+        known is None or await node.member.fetch_node_id_at(_route_to_url(call, location)) != known
     ):
         request = JoiningRequest(
             address=_route_to_url(call, location),
@@ -283,7 +283,7 @@ async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
             _url_to_route(call, link.address) != _url_to_route(call, address)
-            and await call.node.member.identify(address) is not None
+            and await call.node.member.fetch_node_id_at(address) is not None
         )
         try:
             if is_new:
@@ -403,7 +403,7 @@ async def find_node(call: Call, name: str) -> int | None:
     if not found:
         # The node may be at an address that this node does not know yet.
         with suppress(BadRequestError):
-            answering = await node.member.identify(_route_to_url(call, name))
+            answering = await node.member.fetch_node_id_at(_route_to_url(call, name))
             found = [one for one in known.keys() - removed if one == answering]
     if len(found) > 1:
         raise BadRequestError(f"{len(found)} nodes are called {name:.80}; say the port, too")
