@@ -294,7 +294,7 @@ class Member:
                 await remote.close()
         return await self.change_peer(node_id, terms)
 
-    async def admit(self, address: str, terms: PeerSettings, node_id: int | None) -> PeerState:
+    async def admit_and_connect(self, address: str, terms: PeerSettings, node_id: int | None) -> PeerState:
         """Link to a node that joined through this node, or through which this node joined."""
         if node_id is not None:
             await self.roster.admit(node_id)
@@ -305,7 +305,7 @@ class Member:
     ) -> PeerState:
         """Call `admit` for a node that is joining through this node."""
         members = await self.roster.present()
-        peer = await self.admit(address, terms, node_id)
+        peer = await self.admit_and_connect(address, terms, node_id)
         if peer.node_id not in members:
             # Skip the check for missed deletions: the new node cannot respond until it has the
             # keys.

@@ -175,7 +175,7 @@ async def complete_pending_join(
         if peer_id is not None:
             await member.guarantees.vote.begin_joining()
             await bridge.run(Members(data.repository).rejoin, granted.left, through=peer_id)
-        await member.admit(granted.address, granted.terms, peer_id)
+        await member.admit_and_connect(granted.address, granted.terms, peer_id)
         key_fingerprint = fingerprint(data.key)
         for address in filter(None, (granted.address, granted.settled)):
             await bridge.run(JOINED.at(address).write, data.repository, key_fingerprint)

@@ -185,7 +185,7 @@ class Joiner:
             await set_remote_direction(remote, self.member.node_id, terms.direction)
         if granted is None or granted.signing_key == key.to_text():
             known = None if granted is None else granted.node_id
-            peer = await self.member.admit(address, terms, known)
+            peer = await self.member.admit_and_connect(address, terms, known)
             return JoiningReply(address, peer.node_id, key.fingerprint, is_restarting=False)
         if granted.is_foreign and terms.start_time:
             raise BadRequestError(
