@@ -244,7 +244,7 @@ async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 
 async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Execute a write unless it was already executed, and wait for other nodes."""
-    refusal = await call.node.member.write_refusal()
+    refusal = await call.node.member.write_rejection_reason()
     header_names = (one.name for one in endpoint.parameters if one.location == "header")
     idempotency = IdempotentRequest(call.node, call.caller.owner, scope, header_names)
     if refusal is not None and endpoint.takes_bytes and not await idempotency.may_have_run():

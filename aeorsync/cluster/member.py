@@ -193,7 +193,7 @@ class Member:
         await self.guarantees.vote.start_voting_if_ready()
         return removed
 
-    async def write_refusal(self) -> str | None:
+    async def write_rejection_reason(self) -> str | None:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
             await bridge.run(self.roles.all)

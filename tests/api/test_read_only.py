@@ -15,7 +15,7 @@ def call(call: Browser) -> Browser:
     """A read-only node with files and a conflict."""
     for path, data in (("/a", b"a"), ("/d/b", b"b"), ("/c", b"1"), ("/c", b"2")):
         put(call.repository, path, data, base=())
-    call.here.node.member.write_refusal = AsyncMock(return_value=WHY)
+    call.here.node.member.write_rejection_reason = AsyncMock(return_value=WHY)
     return call
 
 

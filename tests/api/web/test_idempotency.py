@@ -278,7 +278,7 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
         monkeypatch.setattr(room, "_spare", lambda _: 0)
         monkeypatch.setattr(room, "_credit", 0)
     else:
-        call.here.node.member.write_refusal = AsyncMock(return_value="it takes nothing")
+        call.here.node.member.write_rejection_reason = AsyncMock(return_value="it takes nothing")
     assert again(call, "PUT", "/files/a", content=body).content == first.content
     for headers in ({}, {RETRY_HEADER: "true"}):
         other = again(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
