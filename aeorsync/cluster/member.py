@@ -200,7 +200,7 @@ class Member:
         await self.rejection.renew()
         return self.rejection.reason or self.roles.refusal()
 
-    def write_refusal_at(self, path: TreePath) -> str | None:
+    def write_rejection_reason_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         reason = self.rejection.reason or self.roles.refusal()
         writers = () if reason else self._context.repository.policies.at(path).writers
