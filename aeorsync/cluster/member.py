@@ -150,10 +150,10 @@ class Member:
 
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
         # Fetches chunks that a client reads and that are not stored locally.
-        self.content_fetcher = ContentFetcher(repository, self.connections)
+        self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
         self.holdings = Holdings(repository, links, wall)
         self.rebalancer = Rebalancer(self.holdings, self.content_fetcher, defaults.replace_after_s)
-        whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
+        whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTrees(repository, whole)
         self.leaving = Departure(self._context, self.holdings, self.guarantees, self.snapshot_trees)
@@ -401,7 +401,7 @@ class Member:
             for link in active_nodes(self.links.all.values())
         ]
 
-    def connections(self, *, is_whole: bool = False) -> list[PeerClient]:
+    def active_peer_clients(self, *, is_whole: bool = False) -> list[PeerClient]:
         """Return the existing connections to active aeorsync peers, nearest first.
 
         With ``is_whole``, links that have a filter are excluded.
