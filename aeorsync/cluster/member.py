@@ -239,7 +239,7 @@ class Member:
             parse_address(address),
             parse_peer_settings(terms, self._context.wall.now_ms()),
         )
-        self._refuse_own(address)
+        self._reject_own_address(address)
         if node_id is None:
             node_id = await fetch_node_id(self._context, address)
         if node_id == self.node_id:
@@ -272,7 +272,7 @@ class Member:
         changes = parse_peer_settings(terms, self._context.wall.now_ms())
         responder_id = None
         if isinstance(address := changes.get("address"), str):
-            self._refuse_own(address)
+            self._reject_own_address(address)
             responder_id = await fetch_node_id(self._context, address)
         return await self.links.change(node_id, {**changes, "meshed": False}, responder_id)
 
@@ -413,7 +413,7 @@ class Member:
             and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
         ]
 
-    def _refuse_own(self, address: str) -> None:
+    def _reject_own_address(self, address: str) -> None:
         """Refuse an address that is this node's own."""
         if address == self._own_url:
             raise ConflictError(f"{address} is this node itself; nothing was changed")
