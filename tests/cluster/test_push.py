@@ -163,7 +163,7 @@ def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     put(ours, "/a", b"one")
     peer.stance = stance
     outcome = pushed(ours, peer)
-    assert (outcome.takes, outcome.peer_pulls) == (stance.takes, stance.is_linked)
+    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.takes, stance.is_linked)
     assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()

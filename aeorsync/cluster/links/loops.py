@@ -210,7 +210,7 @@ class PushLoop:
 
     def _record_result(self, peer: PeerContext, pushed: PushReport, *, is_whole: bool) -> None:
         self._failures = 0
-        self._is_idle = pushed.peer_pulls or not pushed.takes
+        self._is_idle = pushed.peer_pulls or not pushed.peer_accepts
         if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
         if is_whole and peer.asks_knowledge:
