@@ -110,7 +110,7 @@ class PushReport(Report, frozen=True):
     peer_pulls: bool = False  # whether the peer pulls from this node by itself
     peer_accepts: bool = True  # whether the peer accepts any changes from this node
     # The peer's acknowledgement of this node's changes; None if it sends none.
-    taken: Taken | None = None
+    acknowledgement: Taken | None = None
 
 
 async def run_push(
@@ -149,7 +149,7 @@ async def run_push(
     if reply is None:
         return push.report
     return msgspec.structs.replace(
-        push.report, peer_pulls=reply.linked, peer_accepts=reply.takes, taken=push.acknowledged(reply)
+        push.report, peer_pulls=reply.linked, peer_accepts=reply.takes, acknowledgement=push.acknowledged(reply)
     )
 
 

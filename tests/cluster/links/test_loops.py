@@ -135,7 +135,7 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
 async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pushed, heard = PushReport(taken=Taken(None)), asyncio.Event()
+    pushed, heard = PushReport(acknowledgement=Taken(None)), asyncio.Event()
 
     async def push(*_: object, is_asked_for: bool) -> PushReport:
         return pushed if is_asked_for else PushReport()
