@@ -388,7 +388,7 @@ class PushPolicy(msgspec.Struct, frozen=True):
 
     # Whether this node has an active link to the peer, and so pulls by itself.
     is_linked: bool = False
-    takes: bool = True  # whether this node accepts any changes from the peer
+    accepts_changes: bool = True  # whether this node accepts any changes from the peer
     sync_paths: tuple[str, ...] | None = None  # globs of the paths it accepts; None for all
     excludes: tuple[str, ...] | None = None  # globs of exceptions
 
@@ -422,7 +422,7 @@ class PushReceiver:
             node_id=head.node,
             database=repository.database_id,
             linked=policy.is_linked,
-            takes=policy.takes,
+            takes=policy.accepts_changes,
             known=is_valid_receipt(repository, offer.header.receipt),
             sync_paths=policy.sync_paths,
             excludes=policy.excludes,

@@ -156,14 +156,14 @@ def test_filters_of_both_nodes_apply_and_widening_them_pushes_the_rest(
     assert list(files(theirs)) == ["/a/x", "/a/y", "/b/x"]
 
 
-@pytest.mark.parametrize("stance", [PushPolicy(takes=False), PushPolicy(is_linked=True)])
+@pytest.mark.parametrize("stance", [PushPolicy(accepts_changes=False), PushPolicy(is_linked=True)])
 def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer, stance: PushPolicy
 ) -> None:
     put(ours, "/a", b"one")
     peer.stance = stance
     outcome = pushed(ours, peer)
-    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.takes, stance.is_linked)
+    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.accepts_changes, stance.is_linked)
     assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()

@@ -158,7 +158,7 @@ def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
 
 @pytest.mark.parametrize(
     "stance",
-    [PushPolicy(takes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
+    [PushPolicy(accepts_changes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
 )
 def test_entries_excluded_by_the_push_policy_are_skipped(
     node: Browser, stance: PushPolicy
@@ -166,9 +166,9 @@ def test_entries_excluded_by_the_push_policy_are_skipped(
     member = node.here.node.member
     member.push_policy.return_value = stance
     reply = offer(node, ONE).json()
-    assert (reply["takes"], reply["lacking"], reply["applied"]) == (stance.takes, [], 0)
+    assert (reply["takes"], reply["lacking"], reply["applied"]) == (stance.accepts_changes, [], 0)
     assert files(node.repository) == {}
-    assert member.links.by_node_id().status.note_offer.called == stance.takes
+    assert member.links.by_node_id().status.note_offer.called == stance.accepts_changes
 
 
 def test_malformed_offer_or_an_offer_from_the_node_itself_is_rejected(
