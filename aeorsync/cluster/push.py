@@ -387,7 +387,7 @@ class PushPolicy(msgspec.Struct, frozen=True):
     """The rules for accepting pushed changes from a peer."""
 
     # Whether this node has an active link to the peer, and so pulls by itself.
-    is_linked: bool = False
+    pulls_from_peer: bool = False
     accepts_changes: bool = True  # whether this node accepts any changes from the peer
     sync_paths: tuple[str, ...] | None = None  # globs of the paths it accepts; None for all
     excludes: tuple[str, ...] | None = None  # globs of exceptions
@@ -421,7 +421,7 @@ class PushReceiver:
         reply = OfferReply(
             node_id=head.node,
             database=repository.database_id,
-            linked=policy.is_linked,
+            linked=policy.pulls_from_peer,
             takes=policy.accepts_changes,
             known=is_valid_receipt(repository, offer.header.receipt),
             sync_paths=policy.sync_paths,

@@ -156,14 +156,14 @@ def test_filters_of_both_nodes_apply_and_widening_them_pushes_the_rest(
     assert list(files(theirs)) == ["/a/x", "/a/y", "/b/x"]
 
 
-@pytest.mark.parametrize("stance", [PushPolicy(accepts_changes=False), PushPolicy(is_linked=True)])
+@pytest.mark.parametrize("stance", [PushPolicy(accepts_changes=False), PushPolicy(pulls_from_peer=True)])
 def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer, stance: PushPolicy
 ) -> None:
     put(ours, "/a", b"one")
     peer.stance = stance
     outcome = pushed(ours, peer)
-    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.accepts_changes, stance.is_linked)
+    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.accepts_changes, stance.pulls_from_peer)
     assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()
@@ -175,7 +175,7 @@ def test_requested_push_is_sent_even_to_a_peer_that_pulls(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/a", b"one")
-    peer.stance = PushPolicy(is_linked=True)
+    peer.stance = PushPolicy(pulls_from_peer=True)
     run(run_push(context(ours, peer), is_asked_for=True))
     assert files(theirs) == {"/a": b"one"}
 

@@ -102,7 +102,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     frames: Callable[[str, Frames], Frames] = lambda _, frames: frames
     deltas: Callable[[Delta], bytes] | None = None
     status: dict[str, tuple[int, bytes]] = field(default_factory=dict)
-    stance: PushPolicy = field(default_factory=lambda: PushPolicy(is_linked=True))
+    stance: PushPolicy = field(default_factory=lambda: PushPolicy(pulls_from_peer=True))
     reply: Callable[[OfferReply], OfferReply] = lambda reply: reply
     offers: PushReceiver = field(default_factory=PushReceiver)
     requests: list[Request] = field(default_factory=list)
@@ -154,7 +154,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             "/sync/nodes": lambda body: self._framed("nodes", self._nodes(body)),
             "/sync/events": lambda _: httpx.Response(200, stream=Body(self._events())),
             "/sync/wake": lambda _: answer(
-                202, msgspec.json.encode(WakeReply(linked=self.stance.is_linked))
+                202, msgspec.json.encode(WakeReply(linked=self.stance.pulls_from_peer))
             ),
             "/sync/leave": lambda _: answer(200, b'{"removed":true}'),
         }

@@ -99,7 +99,7 @@ class FakeMember:
         self.addresses.append(address)
 
     def push_policy(self, node_id: int) -> PushPolicy:
-        return PushPolicy(is_linked=node_id in self.links)
+        return PushPolicy(pulls_from_peer=node_id in self.links)
 
 
 @pytest.fixture

@@ -71,7 +71,7 @@ async def test_existing_and_new_files_are_pushed_immediately(
 async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.stance, began = PushPolicy(is_linked=True), time.monotonic()
+    peer.stance, began = PushPolicy(pulls_from_peer=True), time.monotonic()
     async with pushing(ours, peer, interval=0.05) as link:
         for i in range(20):
             put(ours, f"/f{i}", b"x")
@@ -156,7 +156,7 @@ async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
 async def test_caller_waiting_for_a_push_gets_the_report_or_the_error(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.stance = PushPolicy(is_linked=True)
+    peer.stance = PushPolicy(pulls_from_peer=True)
     async with pushing(ours, peer) as link:
         put(ours, "/a", b"x")
         report = await link.pusher.wait_for_push()

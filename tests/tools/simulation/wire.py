@@ -182,7 +182,7 @@ class Wire:
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         del node_id, repair
-        return WakeReply(linked=self._stance.is_linked)
+        return WakeReply(linked=self._stance.pulls_from_peer)
 
     async def offer(
         self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
