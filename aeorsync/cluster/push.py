@@ -174,7 +174,7 @@ class _Push:
         )
         self.report = PushReport()
         self._context = context
-        self._is_asked_for = is_asked_for
+        self._is_user_request = is_asked_for
         self._receipt = None if mark is None else mark.receipt
         self._taken = None if mark is None else mark.taken
         self._records = ahead is None
@@ -243,7 +243,7 @@ class _Push:
 
     def is_unnecessary(self, reply: OfferReply) -> bool:
         """Return whether the peer accepts nothing, or pulls itself and no user asked to push."""
-        return not reply.takes or (reply.linked and not self._is_asked_for)
+        return not reply.takes or (reply.linked and not self._is_user_request)
 
     def must_restart(self, reply: OfferReply) -> bool:
         """Return whether everything must be offered again; if so, reset the cursor.
