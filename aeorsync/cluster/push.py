@@ -176,7 +176,7 @@ class _Push:
         self._context = context
         self._is_user_request = is_asked_for
         self._receipt = None if mark is None else mark.receipt
-        self._taken = None if mark is None else mark.taken
+        self._peer_filters = None if mark is None else mark.taken
         self._records = ahead is None
         self._restarts = 0
         self._chunks = self._bytes = 0  # sent for the page that is being offered
@@ -231,7 +231,7 @@ class _Push:
         is_asked = context.asks_knowledge and not context.link.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
-        was_narrow = any(self._taken or ())
+        was_narrow = any(self._peer_filters or ())
         return to_vector(known) if is_whole and is_asked and not was_narrow else None
 
     def acknowledged(self, reply: OfferReply) -> Taken | None:
@@ -250,7 +250,7 @@ class _Push:
 
         A restart is needed when the peer has lost data or changed its filters.
         """
-        has_changed = self._receipt is not None and _accepted_filters(reply) != self._taken
+        has_changed = self._receipt is not None and _accepted_filters(reply) != self._peer_filters
         if reply.known and not has_changed:
             return False
         self._restarts += 1
@@ -260,7 +260,7 @@ class _Push:
                 "it; the push will be retried"
             )
             raise UnavailableError(text)
-        self.cursor, self._receipt, self._taken, self._records = None, None, None, True
+        self.cursor, self._receipt, self._peer_filters, self._records = None, None, None, True
         self.report = PushReport()
         return True
 
@@ -287,7 +287,7 @@ class _Push:
         self._bytes = 0
         has_moved = page.cursor != self.cursor
         self.cursor = page.cursor
-        self._receipt, self._taken = reply.receipt, _accepted_filters(reply)
+        self._receipt, self._peer_filters = reply.receipt, _accepted_filters(reply)
         if self._records and has_moved and not self.report.is_partial:
             await bridge.run(_record, self._context, reply, page.cursor)
 
