@@ -177,7 +177,7 @@ class _Push:
         self._is_user_request = is_asked_for
         self._receipt = None if mark is None else mark.receipt
         self._peer_filters = None if mark is None else mark.taken
-        self._records = ahead is None
+        self._records_position = ahead is None
         self._restarts = 0
         self._chunks = self._bytes = 0  # sent for the page that is being offered
 
@@ -227,7 +227,7 @@ class _Push:
     def _knowledge_after_page(self, page: Page, known: Knowledge) -> Vector | None:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
-        is_whole = self._records and not (self.report.is_partial or page.has_more)
+        is_whole = self._records_position and not (self.report.is_partial or page.has_more)
         is_asked = context.asks_knowledge and not context.link.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
@@ -236,7 +236,7 @@ class _Push:
 
     def acknowledged(self, reply: OfferReply) -> Taken | None:
         """Return the peer's acknowledgement after the last page; None if it sends none."""
-        if reply.standing is None or not self._records or self.is_unnecessary(reply):
+        if reply.standing is None or not self._records_position or self.is_unnecessary(reply):
             return None
         cursor = None if self.report.is_partial else self.report.reached
         return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
@@ -260,7 +260,7 @@ class _Push:
                 "it; the push will be retried"
             )
             raise UnavailableError(text)
-        self.cursor, self._receipt, self._peer_filters, self._records = None, None, None, True
+        self.cursor, self._receipt, self._peer_filters, self._records_position = None, None, None, True
         self.report = PushReport()
         return True
 
@@ -288,7 +288,7 @@ class _Push:
         has_moved = page.cursor != self.cursor
         self.cursor = page.cursor
         self._receipt, self._peer_filters = reply.receipt, _accepted_filters(reply)
-        if self._records and has_moved and not self.report.is_partial:
+        if self._records_position and has_moved and not self.report.is_partial:
             await bridge.run(_record, self._context, reply, page.cursor)
 
     async def _send(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
