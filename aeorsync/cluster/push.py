@@ -149,7 +149,7 @@ async def run_push(
     if reply is None:
         return push.report
     return msgspec.structs.replace(
-        push.report, peer_pulls=reply.linked, peer_accepts=reply.takes, acknowledgement=push.acknowledged(reply)
+        push.report, peer_pulls=reply.linked, peer_accepts=reply.takes, acknowledgement=push.peer_acknowledgement(reply)
     )
 
 
@@ -234,7 +234,7 @@ class _Push:
         was_narrow = any(self._peer_filters or ())
         return to_vector(known) if is_whole and is_asked and not was_narrow else None
 
-    def acknowledged(self, reply: OfferReply) -> Taken | None:
+    def peer_acknowledgement(self, reply: OfferReply) -> Taken | None:
         """Return the peer's acknowledgement after the last page; None if it sends none."""
         if reply.standing is None or not self._records_position or self.is_unnecessary(reply):
             return None
