@@ -220,7 +220,7 @@ class _Push:
                 allowed = await bridge.run(chunks_in_scope, context.repository, page.items)
                 missing |= {name for name in wanted if name not in allowed}
                 wanted = [name for name in wanted if name in allowed]
-            lost = await self._send(header, wanted)
+            lost = await self._upload_chunks(header, wanted)
             missing |= lost
             sent.update(name for name in wanted if name not in lost)
 
@@ -291,7 +291,7 @@ class _Push:
         if self._records_position and has_moved and not self.report.is_partial:
             await bridge.run(_record, self._context, reply, page.cursor)
 
-    async def _send(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
+    async def _upload_chunks(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
         """Send chunks; return those that are missing here, or that the peer refused as damaged."""
         repository, remote = self._context.repository, self._context.remote
         waiting = deque(wanted)
