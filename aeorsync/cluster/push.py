@@ -138,7 +138,7 @@ async def run_push(
         if has_more and not page.items:
             push.cursor = page.cursor
             continue
-        reply = await push.offer(page, known)
+        reply = await push.offer_page(page, known)
         if push.is_unnecessary(reply):
             break
         if push.must_restart(reply):
@@ -181,7 +181,7 @@ class _Push:
         self._restarts = 0
         self._chunks = self._bytes = 0  # sent for the page that is being offered
 
-    async def offer(self, page: Page, known: Knowledge) -> OfferReply:
+    async def offer_page(self, page: Page, known: Knowledge) -> OfferReply:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
         remote, link = context.remote, context.link
