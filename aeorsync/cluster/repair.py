@@ -74,7 +74,7 @@ class RepairReport:
     nodes: int = 0
     bytes: int = 0  # size of those requests and their responses
     compared: int = 0  # entries of either node that were compared
-    regained: int = 0  # missing nodes of this node's own tree that were fetched
+    refetched_nodes: int = 0  # missing nodes of this node's own tree that were fetched
     pulled: Report = NOTHING_PULLED
     is_equal: bool = False
     is_ahead: bool = False  # whether the peer seems to lack entries of this node
@@ -242,11 +242,11 @@ class _Repair:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
         response = await self._request_nodes([lost.name])
         body = response.bodies.get(lost.name)
-        if body is None or self.report.regained >= _MAX_LOST:
+        if body is None or self.report.refetched_nodes >= _MAX_LOST:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
         await bridge.run(self.context.repository.trees.repair_node, lost.name, body)
-        self.report.regained += 1
+        self.report.refetched_nodes += 1
 
 
 def _read_named(read: Reader, name: bytes) -> Node:

@@ -250,7 +250,7 @@ def test_a_node_missing_from_our_own_tree_is_fetched(
     with closing(open_repository(tmp_path, node=1)) as ours:
         ours.store.sweep(lost, [], 0)
         put_many(theirs, ["/more"])
-        assert repair(ours, peer).regained >= 1
+        assert repair(ours, peer).refetched_nodes >= 1
         assert list(files(ours)) == [*NAMES, "/more"]
 
 

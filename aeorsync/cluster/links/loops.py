@@ -325,12 +325,12 @@ class RepairLoop:
         self.report = report
         was_ineffective = (request.has_mismatch or request.peer_asks) and not report.pulled.changed
         self._ineffective_runs = self._ineffective_runs + 1 if was_ineffective else 0
-        if report.pulled.changed or report.regained:
+        if report.pulled.changed or report.refetched_nodes:
             _log.info(
                 "trees repaired",
                 peer=peer.link.address,
                 entries=report.pulled.changed,
-                tree_nodes=report.regained,
+                tree_nodes=report.refetched_nodes,
                 round_trips=report.round_trips,
             )
         if report.pulled.problem_summary is not None:
