@@ -81,7 +81,7 @@ class RepairReport:
     asked_peer: bool = False  # whether the peer was asked to run a repair itself
     # Roots of the peer's trees (live entries, tombstones) if this node now has all of their
     # entries that match its filter; None if an entry was rejected.
-    taken: Roots | None = None
+    merged_roots: Roots | None = None
 
 
 async def run_repair(
@@ -169,7 +169,7 @@ class _Repair:
         report.is_equal = (head.root, head.graves) == theirs
         may_be_ahead = report.is_ahead or not self.context.link.is_filtered
         report.is_ahead = may_be_ahead and not report.is_equal
-        report.taken = theirs if is_whole and not self.report.pulled.is_partial else None
+        report.merged_roots = theirs if is_whole and not self.report.pulled.is_partial else None
         return is_whole
 
     def _exceeds_limit(self) -> bool:
@@ -278,7 +278,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
         return await run_cycle(context)
     # Rejected entries also appear in the listing, and may be available by then.
     before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, awaited=0)
-    return await run_cycle(msgspec.structs.replace(context, held=repair.taken), before=before)
+    return await run_cycle(msgspec.structs.replace(context, held=repair.merged_roots), before=before)
 
 
 def _count(repository: Repository) -> int:

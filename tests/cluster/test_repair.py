@@ -233,7 +233,7 @@ def test_invalid_entry_in_a_valid_tree_is_a_problem_and_the_rest_is_applied(
     claim(Node(0, [b"bad", key], [b"\xc1", good]))(peer)
     report = repair(ours, peer)
     assert files(ours) == {"/good": b"good"}
-    assert (report.pulled.problem_count, report.taken) == (1, None)
+    assert (report.pulled.problem_count, report.merged_roots) == (1, None)
     assert "/bad" in report.pulled.problem_summary
 
 
