@@ -125,7 +125,7 @@ class _Repair:
     is_gentle: bool
     max_differences: int | None = None
     report: RepairReport = field(default_factory=RepairReport)
-    lives: Descent = field(init=False)
+    live_descent: Descent = field(init=False)
     graves: Descent = field(init=False)
 
     async def run(self) -> RepairReport:
@@ -149,7 +149,7 @@ class _Repair:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
         header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
-        self.lives, self.graves = Descent(theirs[0]), Descent(theirs[1])
+        self.live_descent, self.graves = Descent(theirs[0]), Descent(theirs[1])
         self.report.is_ahead = False
         await bridge.run(self._begin)
         is_whole = True
@@ -176,7 +176,7 @@ class _Repair:
         return self.max_differences is not None and self.report.compared > self.max_differences
 
     def _wanted(self) -> list[bytes]:
-        names = self.lives.wanted(BATCH)
+        names = self.live_descent.wanted(BATCH)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
@@ -193,7 +193,7 @@ class _Repair:
     def _descents_with_trees(self, view: View) -> Iterator[tuple[Descent, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
-        for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+        for descent, tree in zip((self.live_descent, self.graves), ours, strict=True):
             yield descent, LocalTree(tree.root, partial(_read_named, tree.read))
 
     def _begin(self) -> None:
