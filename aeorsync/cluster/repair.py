@@ -133,7 +133,7 @@ class _Repair:
         passes = 0
         while True:
             try:
-                is_whole = await self._pass()
+                is_whole = await self._descend_once()
             except _LostNodeError as error:
                 await self._refetch_node(error)
                 continue
@@ -145,7 +145,7 @@ class _Repair:
                 return self.report
             await asyncio.sleep(_RETRY_PAUSE_S * passes)
 
-    async def _pass(self) -> bool:
+    async def _descend_once(self) -> bool:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
         header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
