@@ -153,7 +153,7 @@ class _Repair:
         self.report.is_ahead = False
         await bridge.run(self._begin)
         is_whole = True
-        while not self._exceeds_limit() and (names := self._wanted()):
+        while not self._exceeds_limit() and (names := self._next_node_ids()):
             began = asyncio.get_running_loop().time()
             response = await self._request_nodes(names)
             items = await bridge.run(self._compare, response)
@@ -175,7 +175,7 @@ class _Repair:
     def _exceeds_limit(self) -> bool:
         return self.max_differences is not None and self.report.compared > self.max_differences
 
-    def _wanted(self) -> list[bytes]:
+    def _next_node_ids(self) -> list[bytes]:
         names = self.live_descent.wanted(BATCH)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
