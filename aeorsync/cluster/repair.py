@@ -151,7 +151,7 @@ class _Repair:
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
         self.live_descent, self.graves = Descent(theirs[0]), Descent(theirs[1])
         self.report.is_ahead = False
-        await bridge.run(self._begin)
+        await bridge.run(self._compare_roots)
         is_whole = True
         while not self._exceeds_limit() and (names := self._next_node_ids()):
             began = asyncio.get_running_loop().time()
@@ -196,7 +196,7 @@ class _Repair:
         for descent, tree in zip((self.live_descent, self.graves), ours, strict=True):
             yield descent, LocalTree(tree.root, partial(_read_named, tree.read))
 
-    def _begin(self) -> None:
+    def _compare_roots(self) -> None:
         with self.context.repository.view() as view:
             for descent, tree in self._descents_with_trees(view):
                 self._filter_differences(descent.begin(tree))
