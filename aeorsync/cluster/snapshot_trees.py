@@ -55,7 +55,7 @@ class SnapshotTrees:
         """Find incomplete trees and complete them; runs until cancelled."""
         while True:
             root = self._repository.head.root
-            is_whole = root == self._seen or await self.complete()
+            is_whole = root == self._seen or await self.fetch_incomplete_trees()
             if is_whole:
                 self._seen = root
             await (asyncio.sleep(PAUSE_S) if is_whole else self._wait_before_retry())
@@ -80,7 +80,7 @@ class SnapshotTrees:
         if (await bridge.run(self._repository.touch, contents))[0]:
             await self._fetch_files(list(contents))
 
-    async def complete(self) -> bool:
+    async def fetch_incomplete_trees(self) -> bool:
         """Complete every tree as far as the peers allow; return whether all are complete."""
         try:
             wanted = await bridge.run(self._incomplete_roots)

@@ -250,7 +250,7 @@ class Departure:
         """Check whether new snapshots are complete, so that `_snapshot_roots` includes them."""
         roots = {*await bridge.run(kept_roots, self._repository)}
         if not roots.issubset(self._checked_roots):
-            await self._trees.complete()
+            await self._trees.fetch_incomplete_trees()
             self._checked_roots = roots
 
     async def _hand_over_history(self, keepers: list[int]) -> None:

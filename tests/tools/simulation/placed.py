@@ -435,7 +435,7 @@ class Placed(Small):
         await node.source.fetch_chunks(lost)
         node.repository.damage.lost(1)  # it forgets those that are here again
         trees = SnapshotTrees(node.repository, node.source)
-        is_whole = await trees.complete() or len(self.up()) < len(self.nodes)
+        is_whole = await trees.fetch_incomplete_trees() or len(self.up()) < len(self.nodes)
         return await node.keeper.rebalance() and is_whole
 
     async def heal(self) -> None:
