@@ -137,13 +137,13 @@ class SnapshotTrees:
     async def _fetch_nodes(self, descent: Descent, names: Sequence[bytes]) -> None:
         missing = set((await bridge.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing)
         for remote in self._source.peers():
-            missing = await self._fetch_from(remote, descent, missing)
+            missing = await self._fetch_nodes_from_peer(remote, descent, missing)
         if missing:
             raise UnavailableError(
                 f"{len(missing)} tree nodes are not available from any reachable peer"
             )
 
-    async def _fetch_from(
+    async def _fetch_nodes_from_peer(
         self, remote: PeerClient, descent: Descent, missing: set[bytes]
     ) -> set[bytes]:
         """Fetch tree nodes from one peer; return those that it does not have."""
