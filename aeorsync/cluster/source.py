@@ -81,7 +81,7 @@ class ContentFetcher:
         try:
             while True:
                 lost = await bridge.run(self._repository.damage.lost, BATCH)
-                left = await self._restore(lost) if lost else ()
+                left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
                 made_no_progress = bool(lost) and len(left) == len(lost)
@@ -91,7 +91,7 @@ class ContentFetcher:
             with suppress(asyncio.CancelledError):
                 await self.close()
 
-    async def _restore(self, lost: Collection[bytes]) -> set[bytes]:
+    async def _restore_damaged_chunks(self, lost: Collection[bytes]) -> set[bytes]:
         """Fetch chunks in the background, with no timeout; return those that no peer has."""
         await bridge.run(self._repository.store.retry, lost)
         left = await bridge.run(self._repository.missing, lost)
