@@ -147,7 +147,7 @@ class ContentFetcher:
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
         has_space = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
-        unrequested = await self._unrequested([*names, *ahead[:_WINDOW]] if has_space else names)
+        unrequested = await self._find_unrequested_chunks([*names, *ahead[:_WINDOW]] if has_space else names)
         is_begun = not any(name in names for name in unrequested)
         if not is_begun:
             self._begin(unrequested)
@@ -175,9 +175,9 @@ class ContentFetcher:
                 return
             if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
-            self._begin(await self._unrequested(names[at : at + _WINDOW // 2]))
+            self._begin(await self._find_unrequested_chunks(names[at : at + _WINDOW // 2]))
 
-    async def _unrequested(self, names: Iterable[bytes]) -> dict[bytes, bool]:
+    async def _find_unrequested_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         """Return the chunks that are missing locally and have not been requested yet.
 
         Each id maps to whether the chunk is to be stored after it arrives.
