@@ -150,7 +150,7 @@ class ContentFetcher:
         unrequested = await self._find_unrequested_chunks([*names, *ahead[:_WINDOW]] if has_space else names)
         is_begun = not any(name in names for name in unrequested)
         if not is_begun:
-            self._begin(unrequested)
+            self._start_chunk_fetch(unrequested)
             if len(ahead) > _WINDOW:
                 self._start(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
@@ -175,7 +175,7 @@ class ContentFetcher:
                 return
             if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
-            self._begin(await self._find_unrequested_chunks(names[at : at + _WINDOW // 2]))
+            self._start_chunk_fetch(await self._find_unrequested_chunks(names[at : at + _WINDOW // 2]))
 
     async def _find_unrequested_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         """Return the chunks that are missing locally and have not been requested yet.
@@ -194,7 +194,7 @@ class ContentFetcher:
         lost = LOST.all(repository) if missing and is_limited else {}
         return {n: not is_limited or n.hex() in lost for n in lacking if n in missing}
 
-    def _begin(self, unrequested: Mapping[bytes, bool]) -> None:
+    def _start_chunk_fetch(self, unrequested: Mapping[bytes, bool]) -> None:
         if unrequested:
             loop = asyncio.get_running_loop()
             waiting = {name: loop.create_future() for name in unrequested}
