@@ -152,7 +152,7 @@ class ContentFetcher:
         if not is_begun:
             self._start_chunk_fetch(unrequested)
             if len(ahead) > _WINDOW:
-                self._start(self._prefetch(ahead))
+                self._start_task(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
         awaited = [*names, *ahead[:_WAIT_BATCH]] if is_begun else names
         coming = [self._in_flight[name] for name in awaited if name in self._in_flight]
@@ -199,11 +199,11 @@ class ContentFetcher:
             loop = asyncio.get_running_loop()
             waiting = {name: loop.create_future() for name in unrequested}
             self._in_flight.update(waiting)
-            self._start(
+            self._start_task(
                 self._fetch_from_peers(waiting, {name for name, stays in unrequested.items() if stays})
             )
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
