@@ -218,7 +218,7 @@ class ContentFetcher:
         try:
             if kept:
                 store = self._repository.store
-                self._arrived(await bridge.run(store.retry, kept), waiting)
+                self._finish_pending_chunks(await bridge.run(store.retry, kept), waiting)
             remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last))
             progress_at = now()
             while waiting:
@@ -237,7 +237,7 @@ class ContentFetcher:
         finally:
             for task in requests:
                 task.cancel()
-            self._arrived([*waiting], waiting, came=False)  # they may be requested again
+            self._finish_pending_chunks([*waiting], waiting, came=False)  # they may be requested again
 
     async def _fetch_from(
         self, remote: PeerClient, waiting: _Waiting, kept: Collection[bytes]
@@ -254,7 +254,7 @@ class ContentFetcher:
                 came += await bridge.run(self._store, [one for one in whole if one.id in kept])
             if came:
                 self._last = remote
-            self._arrived(came, waiting)
+            self._finish_pending_chunks(came, waiting)
 
         # The peer must verify chunks that will be stored here, or that arrived damaged before.
         is_checked = not waiting.keys().isdisjoint(kept) or borrowed.were_damaged(waiting)
@@ -269,7 +269,7 @@ class ContentFetcher:
                 valid.append(chunk.id)
         return valid
 
-    def _arrived(self, names: Iterable[bytes], waiting: _Waiting, *, came: bool = True) -> None:
+    def _finish_pending_chunks(self, names: Iterable[bytes], waiting: _Waiting, *, came: bool = True) -> None:
         for name in names:
             future = waiting.pop(name, None)
             if future is not None:
