@@ -73,7 +73,7 @@ class ContentFetcher:
         self._repository = repository
         self._in_flight: _Waiting = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._last: PeerClient | None = None
+        self._last_sender: PeerClient | None = None
 
     async def run(self) -> None:
         """Periodically fetch damaged or lost chunks again; runs until cancelled."""
@@ -219,7 +219,7 @@ class ContentFetcher:
             if kept:
                 store = self._repository.store
                 self._finish_pending_chunks(await bridge.run(store.retry, kept), waiting)
-            remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last))
+            remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last_sender))
             progress_at = now()
             while waiting:
                 remote = next(remotes, None)
@@ -253,7 +253,7 @@ class ContentFetcher:
             if len(lent) < len(whole):
                 came += await bridge.run(self._store, [one for one in whole if one.id in kept])
             if came:
-                self._last = remote
+                self._last_sender = remote
             self._finish_pending_chunks(came, waiting)
 
         # The peer must verify chunks that will be stored here, or that arrived damaged before.
