@@ -86,11 +86,11 @@ class SrvPeers:
         for host, port in hosts:
             with suppress(BadRequestError):
                 addresses.append(parse_address(f"{self._scheme}://{host}:{port}"))
-        node_ids = await asyncio.gather(*map(self._link, addresses))
+        node_ids = await asyncio.gather(*map(self._add_peer_if_new, addresses))
         silent = (one for one, node_id in zip(addresses, node_ids, strict=True) if not node_id)
         return SrvState(service.name, tuple(addresses), tuple(silent), self._wall.now_ms())
 
-    async def _link(self, address: str) -> int | None:
+    async def _add_peer_if_new(self, address: str) -> int | None:
         """Add a link to the node at an address, unless one exists or is not allowed.
 
         Returns the id of the node; None if no node responds.
