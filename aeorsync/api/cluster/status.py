@@ -94,7 +94,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             name=names.get(member.node_id),
             address=node.address,
             cluster=node.cluster,
-            consistency=str(node.member.guarantees.terms.level),
+            consistency=str(node.member.guarantees.settings.level),
             srv=None if node.srv_peers is None else node.srv_peers.state,
             search=None if node.search is None else await bridge.run(node.search.state),
             exposed_keys=node.files.exposed_keys.found,

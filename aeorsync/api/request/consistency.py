@@ -138,7 +138,7 @@ def _requested_level(call: Call) -> Level | None:
 def _ack_timeout(call: Call, guarantees: Guarantees) -> float:
     text = call.request.headers.get(ACK_TIMEOUT)
     if text is None:
-        return guarantees.terms.timeout_s
+        return guarantees.settings.timeout_s
     with suppress(ValueError):
         if 0 < (seconds := float(text)) <= MAX_ACK_TIMEOUT_S:
             return seconds

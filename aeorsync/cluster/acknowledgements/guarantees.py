@@ -67,7 +67,7 @@ class Guarantees:
     ) -> None:
         """Start with no acknowledgements, and register the callbacks that links use for them."""
         own = context.node_id
-        self.terms = terms
+        self.settings = terms
         self.positions = Positions(context.repository, self._is_receiving)
         self.vote = OwnVote(
             context.repository, roster, self.positions, self._linked_peer_ids, self._wake_links
@@ -129,7 +129,7 @@ class Guarantees:
                 return None
             return await self.writers.begin(level, path, is_done=await may_be_done())
         stated = await self._levels()
-        if self.terms.level == "eventual" and not stated:
+        if self.settings.level == "eventual" and not stated:
             return None
         is_done = await may_be_done()
         least: Level = "eventual"
@@ -137,13 +137,13 @@ class Guarantees:
             least = await bridge.run(self._level_at, to_key(path))
         elif is_about_files and (is_done or not stated):
             # The paths of a retried request are no longer known, so use the strictest level.
-            least = reduce(strictest, stated, self.terms.level)
+            least = reduce(strictest, stated, self.settings.level)
         return await self.writers.begin(least, path, level_at=self._level_at, is_done=is_done)
 
     def is_configured(self) -> bool:
         """Whether a setting or a policy makes clients wait for other nodes. Blocking at first."""
         asked = (policy.consistency for policy in self._policies.table.all.values())
-        return self.terms.level != "eventual" or any(asked)
+        return self.settings.level != "eventual" or any(asked)
 
     async def _levels(self) -> list[Level]:
         """Return all consistency levels that folder policies set."""
@@ -164,7 +164,7 @@ class Guarantees:
         with suppress(BadRequestError):
             if text is not None:
                 return parse_level(text)
-        return self.terms.level
+        return self.settings.level
 
     async def voters(self) -> Voters:
         """Return the nodes that vote on local writes.

@@ -123,7 +123,7 @@ async def test_cancelled_read_waits_for_no_other_node() -> None:
 
 
 def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
-    call.here.node.member.guarantees.terms = ConsistencySettings("quorum", 0.05)
+    call.here.node.member.guarantees.settings = ConsistencySettings("quorum", 0.05)
     Members(call.repository).write((2, 3, 7))
     assert call.status("POST", "/blobs/commit", json={"folders": [{"path": "/d"}]}) == 503
     call.json("PUT", "/sync/policies", json={"path": "/now", "consistency": "eventual"})
