@@ -73,7 +73,7 @@ class Guarantees:
             context.repository, roster, self.positions, self._linked_peer_ids, self._wake_links
         )
         self.writers = Writers(
-            self.positions, Voters(own, frozenset(), {}), self.voters, self._wake
+            self.positions, Voters(own, frozenset(), {}), self.voters, self._wake_event_streams
         )
         self._repository = context.repository
         self._commits, self._rights = context.commits, context.rights
@@ -96,7 +96,7 @@ class Guarantees:
         is_pushed_to = link.is_active and link.pusher.is_needed
         return (is_listening or is_pushed_to) and link.presence.state is Presence.ACTIVE
 
-    def _wake(self) -> None:
+    def _wake_event_streams(self) -> None:
         """Wake the event streams of all peers."""
         if self._commits is not None:
             self._commits.publish(Committed(self._repository.head, ()))
