@@ -70,7 +70,7 @@ class Guarantees:
         self.settings = terms
         self.positions = Positions(context.repository, self._is_receiving)
         self.vote = OwnVote(
-            context.repository, roster, self.positions, self._linked_peer_ids, self._wake_links
+            context.repository, roster, self.positions, self._linked_peer_ids, self._wake_peer_connections
         )
         self.writers = Writers(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake_event_streams
@@ -104,7 +104,7 @@ class Guarantees:
     def _linked_peer_ids(self) -> set[int]:
         return {link.record.peer_id for link in self._links().values()}
 
-    def _wake_links(self) -> None:
+    def _wake_peer_connections(self) -> None:
         """Trigger a cycle with each peer, which reports this node's new voting status."""
         for link in self._links().values():
             link.wake()
