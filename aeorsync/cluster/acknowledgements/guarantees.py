@@ -128,7 +128,7 @@ class Guarantees:
             if level == "eventual":
                 return None
             return await self.writers.begin(level, path, is_done=await may_be_done())
-        stated = await self._levels()
+        stated = await self._policy_levels()
         if self.settings.level == "eventual" and not stated:
             return None
         is_done = await may_be_done()
@@ -145,7 +145,7 @@ class Guarantees:
         asked = (policy.consistency for policy in self._policies.table.all.values())
         return self.settings.level != "eventual" or any(asked)
 
-    async def _levels(self) -> list[Level]:
+    async def _policy_levels(self) -> list[Level]:
         """Return all consistency levels that folder policies set."""
         table = self._policies.latest
         if table is None:
