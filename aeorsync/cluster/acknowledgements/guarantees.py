@@ -151,15 +151,15 @@ class Guarantees:
         if table is None:
             table = await bridge.run(lambda: self._policies.table)
         texts = (policy.consistency for policy in table.all.values())
-        return [self._parsed(text) for text in texts if text is not None]
+        return [self._level_or_default(text) for text in texts if text is not None]
 
     def _level_at(self, key: bytes) -> Level:
         """Return the consistency level that applies to a path. Blocking."""
         if is_system_key(key):
             return "eventual"
-        return self._parsed(self._policies.at(from_key(key)).consistency)
+        return self._level_or_default(self._policies.at(from_key(key)).consistency)
 
-    def _parsed(self, text: str | None) -> Level:
+    def _level_or_default(self, text: str | None) -> Level:
         """Parse a policy's level, using the default for an unknown level from a newer node."""
         with suppress(BadRequestError):
             if text is not None:
