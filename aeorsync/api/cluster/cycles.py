@@ -92,5 +92,5 @@ async def record_cycles(call: Call) -> Json[CyclesNoted]:
         await bridge.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
     if request.taken is not None and call.caller.is_peer:
         run = caller_run_id(call.request.scope) or 0
-        await call.node.member.guarantees.acknowledged(peer, request.taken, run)
+        await call.node.member.guarantees.record_acknowledgement(peer, request.taken, run)
     return json_response(CyclesNoted(len(request.cycles)))

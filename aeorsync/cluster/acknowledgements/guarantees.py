@@ -82,7 +82,7 @@ class Guarantees:
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.record_acknowledgement = (
             self.vote.acknowledge_pull,
-            self.acknowledged,
+            self.record_acknowledgement,
         )
         self._times = CommitTimes(context.wall, context.repository.head.seq)
         self._repository.add_commit_listener(self._times.record_commit)
@@ -188,7 +188,7 @@ class Guarantees:
             placement=placement if placement.is_limited else None,
         )
 
-    async def acknowledged(self, node_id: int, taken: Taken, run: int = 0) -> None:
+    async def record_acknowledgement(self, node_id: int, taken: Taken, run: int = 0) -> None:
         """Record a peer's acknowledgement of this node's changes.
 
         ``run`` is 0 if the peer sent no run id.

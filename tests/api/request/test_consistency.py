@@ -34,7 +34,7 @@ def tell(call: Browser) -> None:
     """Acknowledge everything on this node on behalf of node 2."""
     cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
     taken = Taken(cursor, standing=Standing(members=[2, 3, 7]))
-    call.run(call.here.node.member.guarantees.acknowledged(2, taken))
+    call.run(call.here.node.member.guarantees.record_acknowledgement(2, taken))
 
 
 @pytest.fixture

@@ -59,7 +59,7 @@ class Cluster:
         seq = self.repository.head.seq if seq is None else seq
         cursor = format_cursor(Cursor(epoch or self.repository.epoch, seq))
         standing = Standing(votes, sorted({*self.members, *members}))
-        await self.guarantees.acknowledged(node, Taken(cursor, paths, None, standing), run_id)
+        await self.guarantees.record_acknowledgement(node, Taken(cursor, paths, None, standing), run_id)
 
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
         """Write a file at the given consistency level and return the change's seq."""
