@@ -186,7 +186,7 @@ def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
     facts = node.member.roster.facts
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)
-    progress = {at: node.member.guarantees.progress(at) for at in links}
+    progress = {at: node.member.guarantees.peer_lag(at) for at in links}
     return _MemberReports(acks, facts.all(), facts.names(), node.member.roles.all(), progress)
 
 

@@ -81,7 +81,7 @@ async def show_metrics(call: Call) -> Response:
 
 def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerProgress]:
     """Return the replication progress of each peer that reports it. Blocking."""
-    told = ((peer.node_id, member.guarantees.progress(peer.node_id)) for peer in peers)
+    told = ((peer.node_id, member.guarantees.peer_lag(peer.node_id)) for peer in peers)
     return {node_id: progress for node_id, progress in told if progress is not None}
 
 

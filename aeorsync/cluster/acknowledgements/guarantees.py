@@ -254,7 +254,7 @@ class Guarantees:
         responded = (done & self.positions.voting() - gaps.unsure) | voters.here
         return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
 
-    def progress(self, node_id: int) -> PeerProgress | None:
+    def peer_lag(self, node_id: int) -> PeerProgress | None:
         """Return a peer's replication lag; None if it has reported no position. Blocking."""
         position = self.positions.at(node_id)
         if position is None:

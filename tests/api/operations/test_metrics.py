@@ -72,7 +72,7 @@ def links() -> Links:
 def call(start: Start, links: Links) -> Browser:
     call = start(member=links, sync_stats=SyncStats(SyncHistory(None), FakeClock()))
     guarantees = call.here.node.member.guarantees
-    guarantees.writers, guarantees.progress = SimpleNamespace(waiting=["a client"]), links.progress
+    guarantees.writers, guarantees.peer_lag = SimpleNamespace(waiting=["a client"]), links.progress
     call.repository.add_commit_listener(call.here.node.counters.record_commit)
     return call
 

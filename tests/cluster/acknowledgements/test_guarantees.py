@@ -296,12 +296,12 @@ async def test_lag_is_measured_from_the_missing_change_or_from_startup(
     guarantees = guarantees_alone(ours, clock := FakeClock())
     clock.now += 60_000
     guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
-    lags = [guarantees.progress(2).lag_ms]
+    lags = [guarantees.peer_lag(2).lag_ms]
     guarantees.positions.record_acknowledgement(
         2, 1, Taken(format_cursor(Cursor(ours.epoch, ours.head.seq))), ""
     )
     put(ours, "/new folder/a", b"1")
-    lags.append(guarantees.progress(2).lag_ms)
+    lags.append(guarantees.peer_lag(2).lag_ms)
     assert [lag // 1000 for lag in lags] == [60, 0]
 
 
@@ -309,7 +309,7 @@ async def test_replication_lag_of_a_peer_is_reported(
     ours: Repository, third: FakePeer, cluster: Cluster
 ) -> None:
     await cluster.begin(3, 2)
-    progress = cluster.guarantees.progress
+    progress = cluster.guarantees.peer_lag
     assert (progress(3), progress(2).queue_size) == (None, 0)
     await cluster.write()
     assert (progress(2).queue_size, progress(2).pending_acks) == (1, 1)
