@@ -140,7 +140,7 @@ class Guarantees:
             least = reduce(strictest, stated, self.settings.level)
         return await self.writers.begin(least, path, level_at=self._level_at, is_done=is_done)
 
-    def is_configured(self) -> bool:
+    def requires_acknowledgements(self) -> bool:
         """Whether a setting or a policy makes clients wait for other nodes. Blocking at first."""
         asked = (policy.consistency for policy in self._policies.table.all.values())
         return self.settings.level != "eventual" or any(asked)
