@@ -73,7 +73,7 @@ class Voters(msgspec.Struct, frozen=True):
         return _NOBODY if self.is_joining else frozenset((self.own,))
 
     @property
-    def unsure(self) -> QuorumExclusions:
+    def unknown_path_exclusions(self) -> QuorumExclusions:
         """The exclusions to use when the paths are unknown."""
         return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
 
@@ -82,7 +82,7 @@ class Voters(msgspec.Struct, frozen=True):
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
         known = [(key, self._exclusions_for_key(key)) for key in keys]
-        found = {exclusion for _, exclusion in known} or {self.unsure}
+        found = {exclusion for _, exclusion in known} or {self.unknown_path_exclusions}
         return found.union(*(self._gaps_of_content(key, exclusion) for key, exclusion in known))
 
     def _gaps_of_content(self, key: bytes, exclusion: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
@@ -97,10 +97,10 @@ class Voters(msgspec.Struct, frozen=True):
         if self.placement is None:
             return set()
         if path is not None:
-            return {*self._gaps_of_content(to_key(path), self.unsure)}
+            return {*self._gaps_of_content(to_key(path), self.unknown_path_exclusions)}
         groups = {self.members.intersection(nodes) for nodes in self.placement.all_holders()}
         return {
-            QuorumExclusions(self.members - nodes, self.unsure.unsure)
+            QuorumExclusions(self.members - nodes, self.unknown_path_exclusions.unsure)
             for nodes in groups
             if is_enough(level, nodes, nodes, self.own)  # else it was refused there
         }
@@ -122,7 +122,7 @@ class Voters(msgspec.Struct, frozen=True):
     def gaps_of_reading(self, path: TreePath | None) -> QuorumExclusions:
         """Return the exclusions for a read of a path and its subtree; None means any path."""
         if path is None or not self.filtered:
-            return self.unsure
+            return self.unknown_path_exclusions
         absent = self.without(to_key(path))
         folders = {
             node

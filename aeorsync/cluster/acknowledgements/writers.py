@@ -62,7 +62,7 @@ class WaitingWriter:
         self.gaps |= exclusions
         self.has_edited |= bool(keys)
         if len(self.gaps) > _MAX_GAPS:
-            self.gaps = {voters.unsure}
+            self.gaps = {voters.unknown_path_exclusions}
 
     def note(self, seq: int) -> None:
         """See `ChangeObserver.note`."""
@@ -154,7 +154,7 @@ class Writers:
         Raises UnconfirmedError on timeout. The writes are kept and continue to replicate.
         """
         is_old = not writer.gaps  # the request made no commit that would notify the peers
-        writer.gaps = writer.gaps or {self.voters.unsure}
+        writer.gaps = writer.gaps or {self.voters.unknown_path_exclusions}
         if not writer.has_edited:
             writer.gaps |= self.voters.gaps_of_repeat(writer.path, writer.level)
         return await self._wait(writer, timeout_s, is_old=is_old)
