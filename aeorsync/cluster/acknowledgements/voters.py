@@ -77,7 +77,7 @@ class Voters(msgspec.Struct, frozen=True):
         """The exclusions to use when the paths are unknown."""
         return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
 
-    def gaps(self, keys: Iterable[bytes]) -> set[QuorumExclusions]:
+    def exclusions_for_keys(self, keys: Iterable[bytes]) -> set[QuorumExclusions]:
         """Return the distinct exclusions for the paths with these tree keys."""
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}

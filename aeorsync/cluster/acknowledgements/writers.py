@@ -57,7 +57,7 @@ class WaitingWriter:
         keys = list(draft.edited)
         if self._level_at is not None:
             self.level = reduce(strictest, map(self._level_at, keys), self.level)
-        exclusions = voters.gaps(keys)
+        exclusions = voters.exclusions_for_keys(keys)
         self._writers.require_quorum(self.level, exclusions)
         self.gaps |= exclusions
         self.has_edited |= bool(keys)
@@ -122,7 +122,7 @@ class Writers:
         if not is_done:
             is_known = path is not None or not self.voters.filtered
             self.require_quorum(
-                level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set()
+                level, self.voters.exclusions_for_keys([to_key(path or ROOT)]) if is_known else set()
             )
         writer = WaitingWriter(self, age, level, path, level_at)
         self._waiting[writer] = None
