@@ -83,9 +83,9 @@ class Voters(msgspec.Struct, frozen=True):
             return {NO_GAPS}
         known = [(key, self._exclusions_for_key(key)) for key in keys]
         found = {exclusion for _, exclusion in known} or {self.unknown_path_exclusions}
-        return found.union(*(self._gaps_of_content(key, exclusion) for key, exclusion in known))
+        return found.union(*(self._content_exclusions(key, exclusion) for key, exclusion in known))
 
-    def _gaps_of_content(self, key: bytes, exclusion: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
+    def _content_exclusions(self, key: bytes, exclusion: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
         """Return the exclusions for the content of a path, if not all nodes store it."""
         holders = None if self.placement is None else self.placement.holders(from_key(key))
         if holders is None:
@@ -97,7 +97,7 @@ class Voters(msgspec.Struct, frozen=True):
         if self.placement is None:
             return set()
         if path is not None:
-            return {*self._gaps_of_content(to_key(path), self.unknown_path_exclusions)}
+            return {*self._content_exclusions(to_key(path), self.unknown_path_exclusions)}
         groups = {self.members.intersection(nodes) for nodes in self.placement.all_holders()}
         return {
             QuorumExclusions(self.members - nodes, self.unknown_path_exclusions.unsure)
