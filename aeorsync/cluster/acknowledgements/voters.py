@@ -92,7 +92,7 @@ class Voters(msgspec.Struct, frozen=True):
             return ()
         return (QuorumExclusions(exclusion.absent | self.members.difference(holders), exclusion.unsure),)
 
-    def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[QuorumExclusions]:
+    def exclusions_for_retry(self, path: TreePath | None, level: Level) -> set[QuorumExclusions]:
         """Return the content exclusions for a retried write at a path; None means any path."""
         if self.placement is None:
             return set()

@@ -156,7 +156,7 @@ class Writers:
         is_old = not writer.gaps  # the request made no commit that would notify the peers
         writer.gaps = writer.gaps or {self.voters.unknown_path_exclusions}
         if not writer.has_edited:
-            writer.gaps |= self.voters.gaps_of_repeat(writer.path, writer.level)
+            writer.gaps |= self.voters.exclusions_for_retry(writer.path, writer.level)
         return await self._wait(writer, timeout_s, is_old=is_old)
 
     async def wait_for_majority(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
