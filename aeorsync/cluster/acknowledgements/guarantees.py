@@ -250,7 +250,7 @@ class Guarantees:
     async def _is_majority(self, done: set[int], path: TreePath | None) -> bool:
         # Recount each time, because a peer may have reported members that this node did not know.
         voters = await self.voters()
-        gaps = voters.gaps_of_reading(path)
+        gaps = voters.exclusions_for_read(path)
         responded = (done & self.positions.voting() - gaps.unsure) | voters.here
         return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
 

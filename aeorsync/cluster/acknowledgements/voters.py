@@ -119,7 +119,7 @@ class Voters(msgspec.Struct, frozen=True):
             if not all(is_wanted(scope.filter, key) for scope in scopes)
         )
 
-    def gaps_of_reading(self, path: TreePath | None) -> QuorumExclusions:
+    def exclusions_for_read(self, path: TreePath | None) -> QuorumExclusions:
         """Return the exclusions for a read of a path and its subtree; None means any path."""
         if path is None or not self.filtered:
             return self.unknown_path_exclusions

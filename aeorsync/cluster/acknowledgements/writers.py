@@ -163,7 +163,7 @@ class Writers:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
         age, self.voters = self._positions.age, await self._count()
         writer = WaitingWriter(self, age, "quorum", path)
-        writer.seq, writer.gaps = seq, {self.voters.gaps_of_reading(path)}
+        writer.seq, writer.gaps = seq, {self.voters.exclusions_for_read(path)}
         self._waiting[writer] = None
         try:
             await self._wait(writer, timeout_s, is_old=True)
