@@ -265,7 +265,7 @@ class Guarantees:
         lacking = [
             row.seq
             for row in self._repository.changes(position.seq, MAX_QUEUE)
-            if row.via not in elsewhere and node_id not in voters.without(row.key)
+            if row.via not in elsewhere and node_id not in voters.nodes_filtering_out(row.key)
         ]
         lag = self._times.age_ms(lacking[0]) if lacking else 0
         return PeerProgress(len(lacking), lag, len(waiting))

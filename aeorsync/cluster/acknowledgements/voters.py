@@ -107,11 +107,11 @@ class Voters(msgspec.Struct, frozen=True):
 
     def _exclusions_for_key(self, key: bytes) -> QuorumExclusions:
         if is_wanted(self.writable.filter, key):
-            return QuorumExclusions(self.without(key))
+            return QuorumExclusions(self.nodes_filtering_out(key))
         # The peers should store the path, but never accept it from this node.
         return QuorumExclusions(unsure=self.members - {self.own})
 
-    def without(self, key: bytes) -> Nodes:
+    def nodes_filtering_out(self, key: bytes) -> Nodes:
         """Return the nodes that cannot hold the path with this tree key."""
         return frozenset(
             node
@@ -123,7 +123,7 @@ class Voters(msgspec.Struct, frozen=True):
         """Return the exclusions for a read of a path and its subtree; None means any path."""
         if path is None or not self.filtered:
             return self.unknown_path_exclusions
-        absent = self.without(to_key(path))
+        absent = self.nodes_filtering_out(to_key(path))
         folders = {
             node
             for node in absent
