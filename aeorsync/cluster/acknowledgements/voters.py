@@ -190,7 +190,7 @@ class Positions:
     def __init__(self, repository: Repository, is_receiving: Callable[[int, bool], bool]) -> None:
         """``is_receiving`` returns whether a peer receives changes, given whether it listens."""
         self._repository = repository
-        self._is_there = is_receiving
+        self._is_receiving = is_receiving
         self.age = 0  # how often the filters between this node and a peer have changed
         self._known: dict[int, Position] = {}
         self._listening: Counter[int] = Counter()
@@ -278,7 +278,7 @@ class Positions:
             for node, position in list(self._known.items())
             if position.votes
             and not position.is_stuck
-            and self._is_there(node, self._listening[node] > 0)
+            and self._is_receiving(node, self._listening[node] > 0)
         )
 
 
