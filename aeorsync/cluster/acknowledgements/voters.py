@@ -157,7 +157,7 @@ class Position(msgspec.Struct, frozen=True):
     run: int  # id of the peer's process run that reported the position
     seq: int  # the peer has all writes up to this change
     filters: Filters  # the peer's filters
-    age: int  # `Positions.age` when those filters took effect
+    age: int  # `Positions.filter_generation` when those filters took effect
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
@@ -167,7 +167,7 @@ class Position(msgspec.Struct, frozen=True):
     def covers(self, seq: int, age: int) -> bool:
         """Return whether the peer has the write with this sequence number.
 
-        ``age`` is the value of `Positions.age` when the voters of the write were determined. A
+        ``age`` is the value of `Positions.filter_generation` when the voters of the write were determined. A
         peer whose filters have changed since then does not count.
         """
         return self.votes and seq <= self.seq and self.age <= age
@@ -191,7 +191,7 @@ class Positions:
         """``is_receiving`` returns whether a peer receives changes, given whether it listens."""
         self._repository = repository
         self._is_receiving = is_receiving
-        self.age = 0  # how often the filters between this node and a peer have changed
+        self.filter_generation = 0  # how often the filters between this node and a peer have changed
         self._known: dict[int, Position] = {}
         self._listening: Counter[int] = Counter()
 
@@ -216,7 +216,7 @@ class Positions:
             0 if before is None else before.age,
         )
         if before is not None and (before.filters, before.mark) != (filters, mark):
-            age = self.age = self.age + 1
+            age = self.filter_generation = self.filter_generation + 1
         elif before is not None and before.run == run:
             seq = max(seq, before.seq)
         self._known[node_id] = Position(

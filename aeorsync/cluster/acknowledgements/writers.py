@@ -42,7 +42,7 @@ class WaitingWriter:
     ) -> None:
         self.path = path  # None if only the request body identifies the paths
         self.has_edited = False
-        self.age = age  # `Positions.age` when the voters were determined
+        self.age = age  # `Positions.filter_generation` when the voters were determined
         # The required consistency level; the policies of the changed paths may raise it.
         self.level = level
         self._level_at = level_at
@@ -118,7 +118,7 @@ class Writers:
             raise OverloadedError(
                 f"{MAX_WAITING} clients are already waiting for other nodes; nothing was changed"
             )
-        age, self.voters = self._positions.age, await self._count()
+        age, self.voters = self._positions.filter_generation, await self._count()
         if not is_done:
             is_known = path is not None or not self.voters.filtered
             self.require_quorum(
@@ -161,7 +161,7 @@ class Writers:
 
     async def wait_for_majority(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
-        age, self.voters = self._positions.age, await self._count()
+        age, self.voters = self._positions.filter_generation, await self._count()
         writer = WaitingWriter(self, age, "quorum", path)
         writer.seq, writer.gaps = seq, {self.voters.exclusions_for_read(path)}
         self._waiting[writer] = None
