@@ -157,7 +157,7 @@ class Position(msgspec.Struct, frozen=True):
     run: int  # id of the peer's process run that reported the position
     seq: int  # the peer has all writes up to this change
     filters: Filters  # the peer's filters
-    age: int  # `Positions.filter_generation` when those filters took effect
+    filter_generation: int  # `Positions.filter_generation` when those filters took effect
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
@@ -170,7 +170,7 @@ class Position(msgspec.Struct, frozen=True):
         ``age`` is the value of `Positions.filter_generation` when the voters of the write were determined. A
         peer whose filters have changed since then does not count.
         """
-        return self.votes and seq <= self.seq and self.age <= age
+        return self.votes and seq <= self.seq and self.filter_generation <= age
 
 
 class Positions:
@@ -213,7 +213,7 @@ class Positions:
         filters = taken.sync_paths, taken.excludes
         seq, age = (
             self._seq_from_cursor(taken.cursor, mark) or 0,
-            0 if before is None else before.age,
+            0 if before is None else before.filter_generation,
         )
         if before is not None and (before.filters, before.mark) != (filters, mark):
             age = self.filter_generation = self.filter_generation + 1
@@ -223,7 +223,7 @@ class Positions:
             run=run,
             seq=seq,
             filters=filters,
-            age=age,
+            filter_generation=age,
             votes=taken.standing.votes,
             members=frozenset(taken.standing.members),
             is_stuck=taken.cursor is None,
