@@ -161,7 +161,7 @@ class Position(msgspec.Struct, frozen=True):
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
-    mark: str = ""  # fingerprint of this node's filters for it (`PeerScope.mark`)
+    scope_fingerprint: str = ""  # fingerprint of this node's filters for it (`PeerScope.mark`)
     direct_sources: Nodes = frozenset()  # the nodes that the peer pulls from directly
 
     def covers(self, seq: int, age: int) -> bool:
@@ -215,7 +215,7 @@ class Positions:
             self._seq_from_cursor(taken.cursor, mark) or 0,
             0 if before is None else before.filter_generation,
         )
-        if before is not None and (before.filters, before.mark) != (filters, mark):
+        if before is not None and (before.filters, before.scope_fingerprint) != (filters, mark):
             age = self.filter_generation = self.filter_generation + 1
         elif before is not None and before.run == run:
             seq = max(seq, before.seq)
@@ -227,7 +227,7 @@ class Positions:
             votes=taken.standing.votes,
             members=frozenset(taken.standing.members),
             is_stuck=taken.cursor is None,
-            mark=mark,
+            scope_fingerprint=mark,
             direct_sources=frozenset(taken.hears),
         )
 
