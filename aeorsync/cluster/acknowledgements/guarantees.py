@@ -195,7 +195,7 @@ class Guarantees:
         """
         records = [link.record for link in self._links().values()]
         scope = self._rights.narrow_scope(scope_of_links(node_id, records))
-        if self.positions.is_ahead(taken, scope.mark):
+        if self.positions.acknowledges_lost_changes(taken, scope.mark):
             await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
         await self.vote.start_voting_if_ready()

@@ -238,7 +238,7 @@ class Positions:
             return 0
         return cursor.seq if self._repository.has_issued_seq(cursor.epoch, cursor.seq) else None
 
-    def is_ahead(self, taken: Taken, mark: str) -> bool:
+    def acknowledges_lost_changes(self, taken: Taken, mark: str) -> bool:
         """Whether a peer acknowledged changes that this node lost by being restored."""
         return self._seq_from_cursor(taken.cursor, mark) is None
 
@@ -292,7 +292,7 @@ class OwnVote:
     voters are left, it votes after a complete pull from all other members.
 
     The same applies to a node that may have been restored from an older copy, and may have lost
-    writes that it acknowledged (`storage.store.origin`, `Positions.is_ahead`). A node that crashed
+    writes that it acknowledged (`storage.store.origin`, `Positions.acknowledges_lost_changes`). A node that crashed
     cannot be distinguished from a copy of a running machine. But if it cannot reach any voter,
     most likely all nodes lost power. It is then enough that this node and the nodes that it has
     pulled from completely form a majority.
