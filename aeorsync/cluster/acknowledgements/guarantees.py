@@ -256,7 +256,7 @@ class Guarantees:
 
     def peer_lag(self, node_id: int) -> PeerProgress | None:
         """Return a peer's replication lag; None if it has reported no position. Blocking."""
-        position = self.positions.at(node_id)
+        position = self.positions.for_node(node_id)
         if position is None:
             return None
         writers = [one for one in self.writers.waiting if one.seq]

@@ -242,7 +242,7 @@ class Positions:
         """Whether a peer acknowledged changes that this node lost by being restored."""
         return self._seq_from_cursor(taken.cursor, mark) is None
 
-    def at(self, node_id: int) -> Position | None:
+    def for_node(self, node_id: int) -> Position | None:
         """Return the position of a peer; None if it has not reported one."""
         return self._known.get(node_id)
 
@@ -375,7 +375,7 @@ class OwnVote:
             return
         async with self._lock:
             others = await self._others()
-            positions = {node: self._positions.at(node) for node in others}
+            positions = {node: self._positions.for_node(node) for node in others}
             joining = {node for node, one in positions.items() if one is not None and not one.votes}
             proven = self._pulled_from & self._positions.voting() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
