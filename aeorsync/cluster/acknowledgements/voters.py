@@ -262,7 +262,7 @@ class Positions:
         """Return all members that any peer knows."""
         return frozenset().union(*(position.members for position in self._known.values()))
 
-    def holders(self, seq: int, age: int, exclusions: QuorumExclusions) -> Nodes:
+    def nodes_with_write(self, seq: int, age: int, exclusions: QuorumExclusions) -> Nodes:
         """Return the peers that have the write with this number; see `Position.covers`."""
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
         return frozenset(held - exclusions.absent - exclusions.unsure)

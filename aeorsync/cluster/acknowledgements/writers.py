@@ -204,7 +204,7 @@ class Writers:
         return all(
             is_enough(
                 writer.level,
-                self._positions.holders(writer.seq, writer.age, exclusion) | voters.here,
+                self._positions.nodes_with_write(writer.seq, writer.age, exclusion) | voters.here,
                 voters.members - exclusion.absent,
                 voters.own,
             )
@@ -213,7 +213,7 @@ class Writers:
 
     def _holders(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
-        held = [self._positions.holders(writer.seq, writer.age, exclusion) for exclusion in writer.gaps]
+        held = [self._positions.nodes_with_write(writer.seq, writer.age, exclusion) for exclusion in writer.gaps]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:

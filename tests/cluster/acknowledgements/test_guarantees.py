@@ -246,9 +246,9 @@ async def test_acknowledgement_under_a_narrow_filter_is_void_under_a_wider_one(
     cursor = format_cursor(Cursor(ours.epoch, seq), "narrow")
     taken = Taken(cursor, None, None, Standing(votes=True, members=[1, 2, 3]))
     positions.record_acknowledgement(2, 1, taken, "narrow")
-    assert positions.holders(seq, positions.filter_generation, NO_GAPS) == {2}
+    assert positions.nodes_with_write(seq, positions.filter_generation, NO_GAPS) == {2}
     positions.record_acknowledgement(2, 1, taken, "wide")
-    assert positions.holders(seq, positions.filter_generation, NO_GAPS) == frozenset()
+    assert positions.nodes_with_write(seq, positions.filter_generation, NO_GAPS) == frozenset()
 
 
 # This node's votes and acknowledgements
