@@ -251,7 +251,7 @@ class Guarantees:
         # Recount each time, because a peer may have reported members that this node did not know.
         voters = await self.voters()
         gaps = voters.exclusions_for_read(path)
-        responded = (done & self.positions.voting() - gaps.unsure) | voters.here
+        responded = (done & self.positions.voting_nodes() - gaps.unsure) | voters.here
         return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
 
     def peer_lag(self, node_id: int) -> PeerProgress | None:

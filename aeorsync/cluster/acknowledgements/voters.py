@@ -267,7 +267,7 @@ class Positions:
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
         return frozenset(held - exclusions.absent - exclusions.unsure)
 
-    def voting(self) -> Nodes:
+    def voting_nodes(self) -> Nodes:
         """Return the peers that report that they vote."""
         return frozenset(node for node, position in self._known.items() if position.votes)
 
@@ -377,12 +377,12 @@ class OwnVote:
             others = await self._others()
             positions = {node: self._positions.for_node(node) for node in others}
             joining = {node for node, one in positions.items() if one is not None and not one.votes}
-            proven = self._pulled_from & self._positions.voting() & others
+            proven = self._pulled_from & self._positions.voting_nodes() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
             # If all voters were removed, no majority can hold any other writes.
             known = await self._roster.present() - {self._roster.node_id}
             is_enough = is_enough or known <= joining & self._pulled_from
-            if self._has_crashed and not self._positions.voting() & known:
+            if self._has_crashed and not self._positions.voting_nodes() & known:
                 is_enough = is_enough or 2 * len(self._pulled_from & known) + 2 > len(known) + 1
             if is_enough and not self._votes:
                 await bridge.run(JOINING.remove, self._repository)
