@@ -65,7 +65,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
     positions, writers = node.member.guarantees.positions, node.member.guarantees.writers
-    with node.bus.listen(limit=_MAX_WAITING) as listener, positions.listening(asker):
+    with node.bus.listen(limit=_MAX_WAITING) as listener, positions.track_listener(asker):
         watch = StreamWatcher(call, listener)
         head = node.repository.head
         hello = HelloEvent(

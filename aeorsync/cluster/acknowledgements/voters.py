@@ -196,7 +196,7 @@ class Positions:
         self._listening: Counter[int] = Counter()
 
     @contextmanager
-    def listening(self, node_id: int) -> Iterator[None]:
+    def track_listener(self, node_id: int) -> Iterator[None]:
         """Count a peer as connected while it listens to this node's events."""
         self._listening[node_id] += 1
         try:

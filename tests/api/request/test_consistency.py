@@ -42,7 +42,7 @@ def stream(call: Browser) -> Iterator[ExitStack]:
     """The event stream of node 2. Node 3 is also a member, but is unreachable."""
     Members(call.repository).write((2, 3, 7))
     with ExitStack() as stack:
-        stack.enter_context(call.here.node.member.guarantees.positions.listening(2))
+        stack.enter_context(call.here.node.member.guarantees.positions.track_listener(2))
         tell(call)
         yield stack
 

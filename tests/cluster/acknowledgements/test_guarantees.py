@@ -41,7 +41,7 @@ class Cluster:
         Members(self.repository).write(self.members)
         self.guarantees = guarantees_alone(self.repository, FakeClock())
         for node in met:
-            self._stack.enter_context(self.guarantees.positions.listening(node))
+            self._stack.enter_context(self.guarantees.positions.track_listener(node))
             await self.tell(node)
 
     async def tell(
@@ -121,7 +121,7 @@ async def test_write_is_rejected_up_front_if_too_few_nodes_are_reachable(
         await cluster.write()
     assert (ours.head, cluster.guarantees.writers.is_awaited) == (before, False)
     # The write is also rejected if nodes disconnect during a long upload.
-    with cluster.guarantees.positions.listening(3):
+    with cluster.guarantees.positions.track_listener(3):
         await cluster.tell(3)
         writer = await cluster.guarantees.writers.begin("quorum", parse("/a"))
     with pytest.raises(QuorumError, match="nothing was changed"):
