@@ -311,7 +311,7 @@ class OwnVote:
         self._roster = roster
         self._positions = positions
         self._linked = linked
-        self._tell = notify_peers
+        self._notify_peers = notify_peers
         self._votes: bool | None = None
         self._has_crashed = False
         self._pulled_from: set[int] = set()
@@ -387,4 +387,4 @@ class OwnVote:
             if is_enough and not self._votes:
                 await bridge.run(JOINING.remove, self._repository)
                 self._votes = True
-                self._tell()
+                self._notify_peers()
