@@ -47,7 +47,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     if link is not None and reply.receipt is not None and not reply.problem_count:
         link.status.note_offer()
     return json_response(
-        msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.standing())
+        msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.voting_status())
     )
 
 

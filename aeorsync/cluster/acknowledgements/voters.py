@@ -324,7 +324,7 @@ class OwnVote:
             self._votes, self._has_crashed = stored is None, stored == CRASHED
         return self._votes and not self._repository.placement.has_lost
 
-    async def standing(self) -> Standing:
+    async def voting_status(self) -> Standing:
         """Return the voting status that this node reports to peers."""
         members = await self._roster.present()
         return Standing(await self.is_voting(), sorted(members))
@@ -351,7 +351,7 @@ class OwnVote:
         is_whole = not (report.is_partial or self._repository.placement.has_missing_content)
         cursor = report.reached if is_whole else None
         paths, excludes = link.said_filters or (link.sync_paths, link.effective_excludes)
-        return Taken(cursor, paths, excludes, await self.standing())
+        return Taken(cursor, paths, excludes, await self.voting_status())
 
     async def record_complete_pull(self, node_id: int) -> None:
         """Record a complete pull from a peer."""
