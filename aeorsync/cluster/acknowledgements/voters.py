@@ -359,7 +359,7 @@ class OwnVote:
             self._pulled_from.add(node_id)
             await self.start_voting_if_ready()
 
-    async def _others(self) -> set[int]:
+    async def _pullable_members(self) -> set[int]:
         """Return the members that this node will eventually be able to pull from.
 
         A node in a star or chain topology never gets links to all other members.
@@ -374,7 +374,7 @@ class OwnVote:
         if await self.is_voting():
             return
         async with self._lock:
-            others = await self._others()
+            others = await self._pullable_members()
             positions = {node: self._positions.for_node(node) for node in others}
             joining = {node for node, one in positions.items() if one is not None and not one.votes}
             proven = self._pulled_from & self._positions.voting_nodes() & others
