@@ -47,7 +47,7 @@ class WaitingWriter:
         self.level = level
         self._level_at = level_at
         self.seq = 0  # the last change of its commits; 0 while it has made none
-        self.gaps: set[QuorumExclusions] = set()  # which nodes cannot hold the paths it changed
+        self.exclusions: set[QuorumExclusions] = set()  # which nodes cannot hold the paths it changed
         self.released: asyncio.Future[None] | None = None
         self._writers = writers
 
@@ -59,10 +59,10 @@ class WaitingWriter:
             self.level = reduce(strictest, map(self._level_at, keys), self.level)
         exclusions = voters.exclusions_for_keys(keys)
         self._writers.require_quorum(self.level, exclusions)
-        self.gaps |= exclusions
+        self.exclusions |= exclusions
         self.has_edited |= bool(keys)
-        if len(self.gaps) > _MAX_GAPS:
-            self.gaps = {voters.unknown_path_exclusions}
+        if len(self.exclusions) > _MAX_GAPS:
+            self.exclusions = {voters.unknown_path_exclusions}
 
     def note(self, seq: int) -> None:
         """See `ChangeObserver.note`."""
@@ -153,17 +153,17 @@ class Writers:
 
         Raises UnconfirmedError on timeout. The writes are kept and continue to replicate.
         """
-        is_old = not writer.gaps  # the request made no commit that would notify the peers
-        writer.gaps = writer.gaps or {self.voters.unknown_path_exclusions}
+        is_old = not writer.exclusions  # the request made no commit that would notify the peers
+        writer.exclusions = writer.exclusions or {self.voters.unknown_path_exclusions}
         if not writer.has_edited:
-            writer.gaps |= self.voters.exclusions_for_retry(writer.path, writer.level)
+            writer.exclusions |= self.voters.exclusions_for_retry(writer.path, writer.level)
         return await self._wait(writer, timeout_s, is_old=is_old)
 
     async def wait_for_majority(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
         age, self.voters = self._positions.filter_generation, await self._count()
         writer = WaitingWriter(self, age, "quorum", path)
-        writer.seq, writer.gaps = seq, {self.voters.exclusions_for_read(path)}
+        writer.seq, writer.exclusions = seq, {self.voters.exclusions_for_read(path)}
         self._waiting[writer] = None
         try:
             await self._wait(writer, timeout_s, is_old=True)
@@ -208,12 +208,12 @@ class Writers:
                 voters.members - exclusion.absent,
                 voters.own,
             )
-            for exclusion in writer.gaps
+            for exclusion in writer.exclusions
         )
 
     def _holders(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
-        held = [self._positions.nodes_with_write(writer.seq, writer.age, exclusion) for exclusion in writer.gaps]
+        held = [self._positions.nodes_with_write(writer.seq, writer.age, exclusion) for exclusion in writer.exclusions]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
