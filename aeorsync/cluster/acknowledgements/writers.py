@@ -42,7 +42,7 @@ class WaitingWriter:
     ) -> None:
         self.path = path  # None if only the request body identifies the paths
         self.has_edited = False
-        self.age = age  # `Positions.filter_generation` when the voters were determined
+        self.filter_generation = age  # `Positions.filter_generation` when the voters were determined
         # The required consistency level; the policies of the changed paths may raise it.
         self.level = level
         self._level_at = level_at
@@ -204,7 +204,7 @@ class Writers:
         return all(
             is_enough(
                 writer.level,
-                self._positions.nodes_with_write(writer.seq, writer.age, exclusion) | voters.here,
+                self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion) | voters.here,
                 voters.members - exclusion.absent,
                 voters.own,
             )
@@ -213,7 +213,7 @@ class Writers:
 
     def _holders(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
-        held = [self._positions.nodes_with_write(writer.seq, writer.age, exclusion) for exclusion in writer.exclusions]
+        held = [self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion) for exclusion in writer.exclusions]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
