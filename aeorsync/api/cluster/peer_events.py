@@ -77,11 +77,11 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
         )
         greeting = BriefHello(head.seq) if is_brief else hello
         yield format_event("hello", _encode(greeting), str(head.seq))
-        given, asked = scope_of_caller(call), writers.asked
+        given, asked = scope_of_caller(call), writers.position_requests
         relayed: set[int] = set()
         while (wakeup := await watch.next_wakeup()) is not None:
             before, given = given, scope_of_caller(call)
-            asked, is_new = writers.asked, writers.asked != asked or given != before
+            asked, is_new = writers.position_requests, writers.position_requests != asked or given != before
             via: tuple[int, ...] = ()
             if not is_new and has_relevant_changes(wakeup.batch, asker, given):
                 via = senders(wakeup.batch, asker)

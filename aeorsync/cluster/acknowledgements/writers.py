@@ -87,7 +87,7 @@ class Writers:
         self._positions = positions
         self._count = count
         self._wake = wake
-        self.asked = 0  # number of explicit requests for the peers' positions
+        self.position_requests = 0  # number of explicit requests for the peers' positions
         self._waiting: dict[WaitingWriter, None] = {}
 
     @property
@@ -182,7 +182,7 @@ class Writers:
             async with asyncio.timeout(timeout_s):
                 if not self._has_enough(writer):
                     if is_old:
-                        self.asked += 1
+                        self.position_requests += 1
                         self._wake()
                     await writer.released
         except TimeoutError:
