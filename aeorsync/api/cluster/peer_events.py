@@ -94,7 +94,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 if via:
                     graves = head.graves.hex()
                 moved = RootChangedEvent(
-                    head.root.hex(), head.seq, writers.is_awaited, via, graves
+                    head.root.hex(), head.seq, writers.has_waiting_clients, via, graves
                 )
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()

@@ -199,7 +199,7 @@ class Guarantees:
             await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
         await self.vote.start_voting_if_ready()
-        if self.writers.is_awaited:
+        if self.writers.has_waiting_clients:
             await self.writers.release()
 
     async def catch_up(self, path: TreePath | None, timeout_s: float) -> None:

@@ -91,7 +91,7 @@ class Writers:
         self._waiting: dict[WaitingWriter, None] = {}
 
     @property
-    def is_awaited(self) -> bool:
+    def has_waiting_clients(self) -> bool:
         """Whether any client waits for other nodes."""
         return bool(self._waiting)
 

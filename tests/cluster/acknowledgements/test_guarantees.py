@@ -119,7 +119,7 @@ async def test_write_is_rejected_up_front_if_too_few_nodes_are_reachable(
     before = ours.head
     with pytest.raises(QuorumError, match="3 of 5 nodes"):
         await cluster.write()
-    assert (ours.head, cluster.guarantees.writers.is_awaited) == (before, False)
+    assert (ours.head, cluster.guarantees.writers.has_waiting_clients) == (before, False)
     # The write is also rejected if nodes disconnect during a long upload.
     with cluster.guarantees.positions.track_listener(3):
         await cluster.tell(3)
