@@ -180,14 +180,14 @@ class Writers:
         writer.released = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.timeout(timeout_s):
-                if not self._has_enough(writer):
+                if not self._has_enough_acknowledgements(writer):
                     if is_old:
                         self.position_requests += 1
                         self._wake()
                     await writer.released
         except TimeoutError:
             self.voters = await self._count()
-            if not self._has_enough(writer):
+            if not self._has_enough_acknowledgements(writer):
                 raise self._make_unconfirmed_error(writer, timeout_s) from None
         return self._holders(writer)
 
@@ -196,10 +196,10 @@ class Writers:
         self.voters = await self._count()
         for writer in self.waiting:
             future = writer.released
-            if future is not None and not future.done() and self._has_enough(writer):
+            if future is not None and not future.done() and self._has_enough_acknowledgements(writer):
                 future.set_result(None)
 
-    def _has_enough(self, writer: WaitingWriter) -> bool:
+    def _has_enough_acknowledgements(self, writer: WaitingWriter) -> bool:
         voters = self.voters
         return all(
             is_enough(
