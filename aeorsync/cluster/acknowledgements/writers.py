@@ -85,7 +85,7 @@ class Writers:
         """``count`` returns the voters; ``wake`` wakes the event streams of all peers."""
         self.voters = voters  # as of the last count
         self._positions = positions
-        self._count = count
+        self._count_voters = count
         self._wake = wake
         self.position_requests = 0  # number of explicit requests for the peers' positions
         self._waiting: dict[WaitingWriter, None] = {}
@@ -118,7 +118,7 @@ class Writers:
             raise OverloadedError(
                 f"{MAX_WAITING} clients are already waiting for other nodes; nothing was changed"
             )
-        age, self.voters = self._positions.filter_generation, await self._count()
+        age, self.voters = self._positions.filter_generation, await self._count_voters()
         if not is_done:
             is_known = path is not None or not self.voters.filtered
             self.require_quorum(
@@ -161,7 +161,7 @@ class Writers:
 
     async def wait_for_majority(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
-        age, self.voters = self._positions.filter_generation, await self._count()
+        age, self.voters = self._positions.filter_generation, await self._count_voters()
         writer = WaitingWriter(self, age, "quorum", path)
         writer.seq, writer.exclusions = seq, {self.voters.exclusions_for_read(path)}
         self._waiting[writer] = None
@@ -186,14 +186,14 @@ class Writers:
                         self._wake()
                     await writer.released
         except TimeoutError:
-            self.voters = await self._count()
+            self.voters = await self._count_voters()
             if not self._has_enough_acknowledgements(writer):
                 raise self._make_unconfirmed_error(writer, timeout_s) from None
         return self._holders(writer)
 
     async def release(self) -> None:
         """Release the requests that have enough acknowledgements, after a peer's report."""
-        self.voters = await self._count()
+        self.voters = await self._count_voters()
         for writer in self.waiting:
             future = writer.released
             if future is not None and not future.done() and self._has_enough_acknowledgements(writer):
