@@ -79,7 +79,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
 
     def hides_path(self, key: bytes) -> bool:
         """Return whether the filters of this node hide a path from the reader."""
-        return not (self.peer_scope.is_everything or is_wanted(self.peer_scope.filter, key))
+        return not (self.peer_scope.is_everything or key_matches_filter(self.peer_scope.filter, key))
 
     def key_prefixes(self) -> list[bytes]:
         """Return the key prefixes to list, in tree order; none is a prefix of another."""
@@ -97,7 +97,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         if is_system_key(key) and not self.shows_system:
             return False
         may_read = self.access.is_unrestricted or self.access.may(from_key(key), Op.READ)
-        return may_read and is_wanted(self.wanted, key) and is_wanted(self.peer_scope.filter, key)
+        return may_read and key_matches_filter(self.wanted, key) and key_matches_filter(self.peer_scope.filter, key)
 
     def names_hidden_path(self, step: "Step") -> bool:
         """Return whether a step is a move record whose source or destination is filtered out."""
@@ -108,7 +108,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         return not all(one.passes(path) for path in others for one in filters)
 
 
-def is_wanted(wanted: Filter, key: bytes) -> bool:
+def key_matches_filter(wanted: Filter, key: bytes) -> bool:
     """Return whether a key matches the filter of a link.
 
     Most of the system namespace always matches. Snapshots and forks never match a filter, because
@@ -289,7 +289,7 @@ def senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
 def has_relevant_changes(batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL) -> bool:
     """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(
-        (change.via != reader_id or not reader_id) and is_wanted(peer_scope.filter, change.key)
+        (change.via != reader_id or not reader_id) and key_matches_filter(peer_scope.filter, change.key)
         for committed in batch.events
         for change in committed.changes
     )

@@ -26,7 +26,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.pull.cycle import (
     NOTHING_PULLED,
     PeerContext,
@@ -223,7 +223,7 @@ class _Repair:
         found: list[KeyedEntry] = []
         for key, ours, theirs in differences:
             self.report.compared += 1
-            if is_wanted(wanted, key):
+            if key_matches_filter(wanted, key):
                 self.report.is_ahead |= ours is not None
                 if theirs is not None:
                     found.append((key, theirs))

@@ -17,7 +17,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Version, decode_entry
@@ -82,7 +82,7 @@ def _diverged_changes(
     """Yield this node's latest changes in paths where it may not write, in tree order."""
     with node.repository.view() as view:
         for key, data in merge(view.walk(after=after), view.tombstones(after=after)):
-            if is_wanted(passing, key):
+            if key_matches_filter(passing, key):
                 continue
             own = [one for one in decode_entry(data).versions if one.node == view.head.node]
             if own:

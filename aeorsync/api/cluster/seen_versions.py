@@ -44,7 +44,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
@@ -198,7 +198,7 @@ def _diverged(node: Node, some: Iterable[str]) -> list[str]:
     with node.repository.view() as view:
         for path in some:
             key = to_key(paths.parse(path))
-            entry = None if is_wanted(passing, key) else view.entry(key)
+            entry = None if key_matches_filter(passing, key) else view.entry(key)
             if entry is not None and visible_versions(entry).winner.node == view.head.node:
                 found.append(path)
     return found

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
@@ -106,7 +106,7 @@ class Voters(msgspec.Struct, frozen=True):
         }
 
     def _exclusions_for_key(self, key: bytes) -> QuorumExclusions:
-        if is_wanted(self.writable.filter, key):
+        if key_matches_filter(self.writable.filter, key):
             return QuorumExclusions(self.nodes_filtering_out(key))
         # The peers should store the path, but never accept it from this node.
         return QuorumExclusions(unsure=self.members - {self.own})
@@ -116,7 +116,7 @@ class Voters(msgspec.Struct, frozen=True):
         return frozenset(
             node
             for node, scopes in self.filtered.items()
-            if not all(is_wanted(scope.filter, key) for scope in scopes)
+            if not all(key_matches_filter(scope.filter, key) for scope in scopes)
         )
 
     def exclusions_for_read(self, path: TreePath | None) -> QuorumExclusions:

@@ -12,7 +12,7 @@ the paths that match the filters of all links that may lead to it:
 
 A cursor carries a fingerprint of the filters that applied. If the filters change, the cursor
 becomes invalid, so a node with wider filters also receives what was hidden before. Every node
-receives the system namespace, except for snapshots and forks (`cluster.feed.is_wanted`).
+receives the system namespace, except for snapshots and forks (`cluster.feed.key_matches_filter`).
 
 `WriteRights` narrows the scope further, to the paths that nodes may write
 (`core.write_permissions`):

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed import NO_FILTER, contents_of, is_wanted
+from aeorsync.cluster.feed import NO_FILTER, contents_of, key_matches_filter
 from aeorsync.cluster.pull.fetch import MIN_SIZE, FailedFiles
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
@@ -176,7 +176,7 @@ def _read_item(
     path = parse_key(key, allow_system=True)
     if path == ROOT:
         raise BadRequestError("the root cannot be an entry")
-    if not is_wanted(wanted, key):
+    if not key_matches_filter(wanted, key):
         return None
     entry = parse_entry(data)
     ours = view.entry(key)

@@ -5,7 +5,7 @@ They are retained like deleted files. So is the common base version, which mergi
 
 import pytest
 
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
@@ -110,7 +110,7 @@ def test_filter_that_passes_a_path_also_passes_its_history(node, included, passe
         past.replaced_version_key(key, version),
         *sides,
     ):
-        assert is_wanted(Filter.parse([included]), place) is passes
+        assert key_matches_filter(Filter.parse([included]), place) is passes
 
 
 def test_the_base_of_a_conflict_is_kept_on_every_node_and_outlives_a_collection(

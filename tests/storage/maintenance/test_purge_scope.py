@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
@@ -28,7 +28,7 @@ FILTER = Filter.parse(None, ["/d/own/**"])
 def pull_filtered(target: Repository, source: Repository) -> None:
     with source.view() as view:
         items = [*view.walk(system=True), *view.tombstones(system=True)]
-    entries = [(key, parse_entry(data)) for key, data in items if is_wanted(FILTER, key)]
+    entries = [(key, parse_entry(data)) for key, data in items if key_matches_filter(FILTER, key)]
     versions = (one for _, entry in entries for one in entry.versions)
     wanted, _ = target.lacking([one.content for one in versions if one.kind == 2])
     target.receive(source.stored_chunks(list(wanted)))

@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
@@ -418,8 +418,8 @@ def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None
     with there.view() as view:
         [(key, _)] = view.walk(PURGES, system=True)
     for included, passes in (("/notes/**", True), ("/notes/a/b/**", True), ("/photos/**", False)):
-        assert is_wanted(Filter.parse([included]), key) is passes
-    assert not is_wanted(Filter.parse(excluded=["/notes/**"]), key)
+        assert key_matches_filter(Filter.parse([included]), key) is passes
+    assert not key_matches_filter(Filter.parse(excluded=["/notes/**"]), key)
 
 
 def test_with_limited_copies_content_is_removed_after_a_grace_period(
