@@ -130,7 +130,7 @@ def key_matches_filter(wanted: Filter, key: bytes) -> bool:
     return path is None or (key.startswith(HISTORY_PREFIXES) and wanted.passes(path))
 
 
-class FeedRange(msgspec.Struct, frozen=True):
+class PathChangeSpan(msgspec.Struct, frozen=True):
     """A span: all rows about one path in a range of the feed, combined."""
 
     key: bytes
@@ -140,7 +140,7 @@ class FeedRange(msgspec.Struct, frozen=True):
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
 
 
-def group_spans(rows: Iterable[Change]) -> list[FeedRange]:
+def group_spans(rows: Iterable[Change]) -> list[PathChangeSpan]:
     """Return one span for each path, in the order of their first rows."""
     found: dict[bytes, tuple[Change, set[int], Change]] = {}
     for row in rows:
@@ -148,12 +148,12 @@ def group_spans(rows: Iterable[Change]) -> list[FeedRange]:
         kinds.add(row.now)
         found[row.key] = (first, kinds, row)
     return [
-        FeedRange(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
+        PathChangeSpan(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
         for first, kinds, last in found.values()
     ]
 
 
-def deleted_kinds(span: FeedRange, now: int, *, exact: bool) -> set[int]:
+def deleted_kinds(span: PathChangeSpan, now: int, *, exact: bool) -> set[int]:
     """Return the entry kinds to report as deleted; ``now`` is the current kind."""
     had = {span.previous_kind} if exact else span.kinds
     return set(had - {0, now})
@@ -164,7 +164,7 @@ class Step(msgspec.Struct, frozen=True, dict=True):
 
     cursor: Cursor  # the reader's cursor after this step
     key: bytes | None = None  # tree key of the entry; None if the step only moves the cursor
-    span: FeedRange | None = None  # the span of the feed about it; None in a listing
+    span: PathChangeSpan | None = None  # the span of the feed about it; None in a listing
     stored: bytes | None = None  # the bytes of the entry as stored, in a listing
     # The present entry, in the feed; None also if it was deleted and its tombstone has been
     # dropped.

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import FeedRange, ReaderFilter, deleted_kinds, group_spans, read_page
+from aeorsync.cluster.feed import PathChangeSpan, ReaderFilter, deleted_kinds, group_spans, read_page
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind
@@ -18,7 +18,7 @@ from tests.support.repositories import memory_repository, put_many
 FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 
 
-def span_of(*kinds: int) -> FeedRange:
+def span_of(*kinds: int) -> PathChangeSpan:
     """Return the span of a path that had these kinds in sequence."""
     rows = [Change(seq, b"a", was, now) for seq, (was, now) in enumerate(pairwise(kinds), 1)]
     return group_spans(rows)[0]
