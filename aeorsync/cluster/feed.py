@@ -99,7 +99,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         may_read = self.access.is_unrestricted or self.access.may(from_key(key), Op.READ)
         return may_read and key_matches_filter(self.wanted, key) and key_matches_filter(self.peer_scope.filter, key)
 
-    def names_hidden_path(self, step: "Step") -> bool:
+    def names_hidden_path(self, step: "FeedStep") -> bool:
         """Return whether a step is a move record whose source or destination is filtered out."""
         if step.key is None or not move_records.is_record(step.key) or step.entry is None:
             return False
@@ -159,7 +159,7 @@ def deleted_kinds(span: PathChangeSpan, now: int, *, exact: bool) -> set[int]:
     return set(had - {0, now})
 
 
-class Step(msgspec.Struct, frozen=True, dict=True):
+class FeedStep(msgspec.Struct, frozen=True, dict=True):
     """One entry for the reader, or only a new cursor."""
 
     cursor: Cursor  # the reader's cursor after this step
@@ -201,7 +201,7 @@ def is_done(cursor: Cursor, head: Head) -> bool:
 
 def walk(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
-) -> Iterator[Step]:
+) -> Iterator[FeedStep]:
     """Yield the reader's entries from ``cursor``, scanning at most `MAX_SCAN` rows. Blocking.
 
     The last step only advances the cursor, and is yielded even if there was no entry for the
@@ -217,7 +217,7 @@ def walk(
     return filterfalse(reader_filter.names_hidden_path, steps)
 
 
-def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
+def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[FeedStep]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
         if phase < cursor.phase or (
@@ -233,12 +233,12 @@ def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter)
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
             if reader_filter.allows_key(key):
-                yield Step(here, key, stored=data, has_hidden_changes=kept_back)
+                yield FeedStep(here, key, stored=data, has_hidden_changes=kept_back)
             scanned += 1
             if scanned >= MAX_SCAN:
-                yield Step(here, has_hidden_changes=kept_back)
+                yield FeedStep(here, has_hidden_changes=kept_back)
                 return
-    yield Step(Cursor(cursor.epoch, cursor.seq), has_hidden_changes=kept_back)
+    yield FeedStep(Cursor(cursor.epoch, cursor.seq), has_hidden_changes=kept_back)
 
 
 def _read_prefixes(
@@ -256,7 +256,7 @@ def _read_prefixes(
 
 def _read_feed(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
-) -> Iterator[Step]:
+) -> Iterator[FeedStep]:
     last = view.head.seq
     rows = [row for row in repository.changes(cursor.seq, MAX_SCAN) if row.seq <= last]
     if cursor.seq < last and (not rows or rows[0].seq != cursor.seq + 1):
@@ -273,8 +273,8 @@ def _read_feed(
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
         here = msgspec.structs.replace(cursor, seq=reached)
-        yield Step(here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back)
-    yield Step(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
+        yield FeedStep(here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back)
+    yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 
 
 def senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
@@ -375,5 +375,5 @@ def contents_of(versions: Iterable[Version]) -> list[Content]:
     return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
 
 
-def _contents(step: Step) -> list[Content]:
+def _contents(step: FeedStep) -> list[Content]:
     return [] if step.entry is None else contents_of(step.entry.versions)

@@ -49,7 +49,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, Step, is_done, is_usable, start, walk
+from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, is_usable, start, walk
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
@@ -213,7 +213,7 @@ class AeordbPeers:
             filler = _PageFiller(repository, book, link, page)
             # Unapplied changes come first, because they are few and already overdue.
             for key in book.pending_keys(link, b"", _MAX_RESENT_PATHS):
-                step = Step(cursor, key, current_entry=view.entry(key))
+                step = FeedStep(cursor, key, current_entry=view.entry(key))
                 if not page.has_room_for(step):
                     break
                 if reader_filter.allows_key(key):
@@ -254,7 +254,7 @@ class _PageFiller:
         self._sent: dict[bytes, KnownState] = {}
         self._in_sync: list[bytes] = []
 
-    def add(self, step: Step) -> None:
+    def add(self, step: FeedStep) -> None:
         """Add a path, unless the peer has the same state."""
         key, entry = step.key, step.entry
         if key is None or key in self._sent or is_private(from_key(key)):

@@ -37,7 +37,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.feed import (
     ReaderFilter,
-    Step,
+    FeedStep,
     chunks_in_scope,
     deleted_kinds,
     entry_frames,
@@ -453,7 +453,7 @@ class DiffPage:
         self._weight = 0
         self._chunk_weight = 0
 
-    def has_room_for(self, step: Step) -> bool:
+    def has_room_for(self, step: FeedStep) -> bool:
         """Whether a path may be added; otherwise the page ends before it."""
         if not self._count or step.key is None:
             return True
@@ -465,7 +465,7 @@ class DiffPage:
         size = visible_versions(step.entry).winner.content.size
         return self._chunk_weight + projected_json_size(size) + size // 128 <= PROJECTED_MAX
 
-    def add(self, step: Step) -> None:
+    def add(self, step: FeedStep) -> None:
         """Add the changes at one path; a step without a path adds nothing."""
         if step.key is None:
             return
