@@ -184,7 +184,7 @@ class FeedStep(msgspec.Struct, frozen=True, dict=True):
         return self.stored
 
 
-def is_usable(cursor: Cursor, head: Head, repository: Repository) -> bool:
+def can_resume_from(cursor: Cursor, head: Head, repository: Repository) -> bool:
     """Return whether a reader can resume from ``cursor`` without a new listing."""
     return cursor.seq <= head.seq and repository.has_feed_since(cursor.epoch, cursor.seq)
 
@@ -328,7 +328,7 @@ def read_page(
     kept_back = False
     with repository.view() as view:
         head = view.head
-        if cursor is None or not is_usable(cursor, head, repository):
+        if cursor is None or not can_resume_from(cursor, head, repository):
             cursor = start(repository, head)
             if held == (head.root.hex(), head.graves.hex()):
                 cursor = Cursor(repository.epoch, head.seq)

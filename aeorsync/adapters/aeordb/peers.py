@@ -49,7 +49,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, is_usable, start, walk
+from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, can_resume_from, start, walk
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
@@ -236,7 +236,7 @@ def _cursor_in_token(since: str | None) -> str | None:
 
 def _cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
     token = parse_hex(_cursor_in_token(since) or "")
-    if token is not None and is_usable(token, head, repository):
+    if token is not None and can_resume_from(token, head, repository):
         return token
     return start(repository, head)
 

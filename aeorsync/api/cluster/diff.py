@@ -42,7 +42,7 @@ from aeorsync.cluster.feed import (
     deleted_kinds,
     entry_frames,
     is_done,
-    is_usable,
+    can_resume_from,
     read_page,
     start,
     walk,
@@ -326,7 +326,7 @@ def _find_page_start(
     repository: Repository, head: Head, since: str | None, positions: FeedPositions
 ) -> _PageStart:
     position = None if since is None else _parse_position(repository, since, positions)
-    if position is not None and is_usable(position.cursor, head, repository):
+    if position is not None and can_resume_from(position.cursor, head, repository):
         return _PageStart(position, full=position.cursor.phase != 0)
     return _PageStart(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
