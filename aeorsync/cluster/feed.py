@@ -189,7 +189,7 @@ def can_resume_from(cursor: Cursor, head: Head, repository: Repository) -> bool:
     return cursor.seq <= head.seq and repository.has_feed_since(cursor.epoch, cursor.seq)
 
 
-def start(repository: Repository, head: Head) -> Cursor:
+def initial_cursor(repository: Repository, head: Head) -> Cursor:
     """Return the cursor at which a reader without any entries begins."""
     return Cursor(repository.epoch, head.seq, Phase.LIVE)
 
@@ -329,7 +329,7 @@ def read_page(
     with repository.view() as view:
         head = view.head
         if cursor is None or not can_resume_from(cursor, head, repository):
-            cursor = start(repository, head)
+            cursor = initial_cursor(repository, head)
             if held == (head.root.hex(), head.graves.hex()):
                 cursor = Cursor(repository.epoch, head.seq)
         for step in walk(repository, view, cursor, reader_filter):

@@ -49,7 +49,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, can_resume_from, start, walk
+from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, can_resume_from, initial_cursor, walk
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
@@ -185,7 +185,7 @@ class AeordbPeers:
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.given)
         if not puller.is_ready:
             head = self._repository.head
-            root = since or format_token(0, 0, start(self._repository, head))
+            root = since or format_token(0, 0, initial_cursor(self._repository, head))
             return DiffReply(root_hash=root, changes=Changes())
         if puller.link is None:
             wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
@@ -238,7 +238,7 @@ def _cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
     token = parse_hex(_cursor_in_token(since) or "")
     if token is not None and can_resume_from(token, head, repository):
         return token
-    return start(repository, head)
+    return initial_cursor(repository, head)
 
 
 class _PageFiller:

@@ -44,7 +44,7 @@ from aeorsync.cluster.feed import (
     is_done,
     can_resume_from,
     read_page,
-    start,
+    initial_cursor,
     walk,
 )
 from aeorsync.cluster.inline import inline_frames
@@ -328,7 +328,7 @@ def _find_page_start(
     position = None if since is None else _parse_position(repository, since, positions)
     if position is not None and can_resume_from(position.cursor, head, repository):
         return _PageStart(position, full=position.cursor.phase != 0)
-    return _PageStart(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
+    return _PageStart(FeedPosition(initial_cursor(repository, head), exact=True), full=True, begins=True)
 
 
 def _parse_position(
