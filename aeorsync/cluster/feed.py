@@ -194,7 +194,7 @@ def initial_cursor(repository: Repository, head: Head) -> Cursor:
     return Cursor(repository.epoch, head.seq, Phase.LIVE)
 
 
-def is_done(cursor: Cursor, head: Head) -> bool:
+def is_caught_up(cursor: Cursor, head: Head) -> bool:
     """Return whether a reader with this cursor has everything up to ``head``."""
     return cursor.phase == Phase.FEED and cursor.seq >= head.seq
 
@@ -346,7 +346,7 @@ def read_page(
                     fresh += _contents(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break
-    return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
+    return Page(items, cursor, not is_caught_up(cursor, head), head, fresh, kept_back)
 
 
 def entry_frames(items: list[KeyedEntry]) -> list[bytes]:

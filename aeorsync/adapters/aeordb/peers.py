@@ -49,7 +49,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_done, can_resume_from, initial_cursor, walk
+from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_caught_up, can_resume_from, initial_cursor, walk
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
@@ -225,7 +225,7 @@ class AeordbPeers:
                 filler.add(step)
             turn = filler.note(self._wall.now_ms())
         next_token = format_token(link, turn, cursor, mark)
-        return page.reply(next_token, more=not is_done(cursor, head), full=False)
+        return page.reply(next_token, more=not is_caught_up(cursor, head), full=False)
 
 
 def _cursor_in_token(since: str | None) -> str | None:

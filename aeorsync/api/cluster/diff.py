@@ -41,7 +41,7 @@ from aeorsync.cluster.feed import (
     chunks_in_scope,
     deleted_kinds,
     entry_frames,
-    is_done,
+    is_caught_up,
     can_resume_from,
     read_page,
     initial_cursor,
@@ -382,9 +382,9 @@ def _page(
                     break
                 cursor = step.cursor
                 page.add(step)
-            if positions.access.is_unrestricted or is_done(cursor, head):
+            if positions.access.is_unrestricted or is_caught_up(cursor, head):
                 break
-    position = FeedPosition(cursor, exact=is_done(cursor, head))
+    position = FeedPosition(cursor, exact=is_caught_up(cursor, head))
     token = _token(position, head, positions)
     reply = page.reply(token, more=not position.exact, full=base.full, begins=base.begins)
     reply = msgspec.structs.replace(
