@@ -1,6 +1,6 @@
 """Reports this node's changes to a reader: first a listing of all entries, then the feed.
 
-A reader is a peer that pulls or is pushed to, or a client that follows the changes. `walk` yields
+A reader is a peer that pulls or is pushed to, or a client that follows the changes. `iter_changes` yields
 the reader's entries, each with the cursor from which the reader can resume. For a peer,
 `read_page` collects them up to `PAGE_ITEMS` or `PAGE_BYTES`.
 
@@ -199,7 +199,7 @@ def is_caught_up(cursor: Cursor, head: Head) -> bool:
     return cursor.phase == Phase.FEED and cursor.seq >= head.seq
 
 
-def walk(
+def iter_changes(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
     """Yield the reader's entries from ``cursor``, scanning at most `MAX_SCAN` rows. Blocking.
@@ -332,7 +332,7 @@ def read_page(
             cursor = initial_cursor(repository, head)
             if held == (head.root.hex(), head.graves.hex()):
                 cursor = Cursor(repository.epoch, head.seq)
-        for step in walk(repository, view, cursor, reader_filter):
+        for step in iter_changes(repository, view, cursor, reader_filter):
             if max_content is not None:
                 content += sum(file.size for file in _contents(step))
                 if items and content > max_content:

@@ -49,7 +49,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_caught_up, can_resume_from, initial_cursor, walk
+from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_caught_up, can_resume_from, initial_cursor, iter_changes
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
@@ -218,7 +218,7 @@ class AeordbPeers:
                     break
                 if reader_filter.allows_key(key):
                     filler.add(step)
-            for step in walk(repository, view, cursor, reader_filter):
+            for step in iter_changes(repository, view, cursor, reader_filter):
                 if not page.has_room_for(step):
                     break
                 cursor = step.cursor

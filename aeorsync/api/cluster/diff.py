@@ -45,7 +45,7 @@ from aeorsync.cluster.feed import (
     can_resume_from,
     read_page,
     initial_cursor,
-    walk,
+    iter_changes,
 )
 from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
@@ -375,7 +375,7 @@ def _page(
         cursor = base.position.cursor
         is_full = False
         while not is_full:
-            for step in walk(repository, view, cursor, reader_filter):
+            for step in iter_changes(repository, view, cursor, reader_filter):
                 raise_if_cancelled()
                 is_full = not page.has_room_for(step)
                 if is_full:
