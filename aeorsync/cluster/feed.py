@@ -277,7 +277,7 @@ def _read_feed(
     yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 
 
-def senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
+def batch_senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
     """Return the nodes that sent the changes of a batch, excluding the requesting node.
 
     The result is empty if any change was made on this node, or if the batch has lost changes.

@@ -25,7 +25,7 @@ from aeorsync.api.web.sse import (
     keepalive_interval,
     reserve_stream,
 )
-from aeorsync.cluster.feed import has_relevant_changes, senders
+from aeorsync.cluster.feed import has_relevant_changes, batch_senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import HelloEvent, RootChangedEvent
 
@@ -84,7 +84,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
             asked, is_new = writers.position_requests, writers.position_requests != asked or given != before
             via: tuple[int, ...] = ()
             if not is_new and has_relevant_changes(wakeup.batch, asker, given):
-                via = senders(wakeup.batch, asker)
+                via = batch_senders(wakeup.batch, asker)
                 is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)
             if not is_new and relayed and (wakeup.keepalive or wakeup.heartbeat):
