@@ -295,7 +295,7 @@ def has_relevant_changes(batch: Batch[Committed], reader_id: int, peer_scope: Pe
     )
 
 
-class Page(msgspec.Struct, frozen=True):
+class FeedPage(msgspec.Struct, frozen=True):
     """One page of changes."""
 
     items: list[KeyedEntry]
@@ -314,7 +314,7 @@ def read_page(
     reader_filter: ReaderFilter,
     max_content: int | None = None,
     held: tuple[str, str] | None = None,
-) -> Page:
+) -> FeedPage:
     """Read the next page from one consistent view. Blocking.
 
     Without a usable cursor, a listing of all entries starts. The listing is skipped if the reader
@@ -346,7 +346,7 @@ def read_page(
                     fresh += _contents(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break
-    return Page(items, cursor, not is_caught_up(cursor, head), head, fresh, kept_back)
+    return FeedPage(items, cursor, not is_caught_up(cursor, head), head, fresh, kept_back)
 
 
 def entry_frames(items: list[KeyedEntry]) -> list[bytes]:

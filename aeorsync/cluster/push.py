@@ -29,7 +29,7 @@ import msgspec
 
 from aeorsync import __version__
 from aeorsync.cluster.feed import (
-    Page,
+    FeedPage,
     ReaderFilter,
     chunks_in_scope,
     contents_of,
@@ -181,7 +181,7 @@ class _Push:
         self._restarts = 0
         self._chunks = self._bytes = 0  # sent for the page that is being offered
 
-    async def offer_page(self, page: Page, known: Knowledge) -> OfferReply:
+    async def offer_page(self, page: FeedPage, known: Knowledge) -> OfferReply:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
         remote, link = context.remote, context.link
@@ -224,7 +224,7 @@ class _Push:
             missing |= lost
             sent.update(name for name in wanted if name not in lost)
 
-    def _knowledge_after_page(self, page: Page, known: Knowledge) -> Vector | None:
+    def _knowledge_after_page(self, page: FeedPage, known: Knowledge) -> Vector | None:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records_position and not (self.report.is_partial or page.has_more)
@@ -264,7 +264,7 @@ class _Push:
         self.report = PushReport()
         return True
 
-    async def record_page(self, page: Page, reply: OfferReply) -> None:
+    async def record_page(self, page: FeedPage, reply: OfferReply) -> None:
         """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
             raise BadRequestError(f"{self._context.link.address} sent no receipt")
@@ -341,7 +341,7 @@ def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
     return batch
 
 
-def _page_file_keys(page: Page) -> dict[Content, bytes]:
+def _page_file_keys(page: FeedPage) -> dict[Content, bytes]:
     """Return the files of a page, each with one of its tree keys. Blocking."""
     entries = ((key, decode_entry(data)) for key, data in page.items)
     return {file: key for key, entry in entries for file in contents_of(entry.versions)}
