@@ -55,7 +55,7 @@ _FRAME_ITEMS: Final = 500
 _FRAME_BYTES: Final = 512 * KIB
 
 NO_FILTER: Final = Filter()
-MAX_SCAN = 20_000
+MAX_ROWS_PER_PAGE = 20_000
 """Maximum number of listing entries or feed rows that are read for one page."""
 
 
@@ -202,7 +202,7 @@ def is_caught_up(cursor: Cursor, head: Head) -> bool:
 def iter_changes(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
-    """Yield the reader's entries from ``cursor``, scanning at most `MAX_SCAN` rows. Blocking.
+    """Yield the reader's entries from ``cursor``, scanning at most `MAX_ROWS_PER_PAGE` rows. Blocking.
 
     The last step only advances the cursor, and is yielded even if there was no entry for the
     reader. The caller may stop after any step. Raises StaleError if the feed no longer reaches
@@ -235,7 +235,7 @@ def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter)
             if reader_filter.allows_key(key):
                 yield FeedStep(here, key, stored=data, has_hidden_changes=kept_back)
             scanned += 1
-            if scanned >= MAX_SCAN:
+            if scanned >= MAX_ROWS_PER_PAGE:
                 yield FeedStep(here, has_hidden_changes=kept_back)
                 return
     yield FeedStep(Cursor(cursor.epoch, cursor.seq), has_hidden_changes=kept_back)
@@ -258,7 +258,7 @@ def _read_feed(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
     last = view.head.seq
-    rows = [row for row in repository.changes(cursor.seq, MAX_SCAN) if row.seq <= last]
+    rows = [row for row in repository.changes(cursor.seq, MAX_ROWS_PER_PAGE) if row.seq <= last]
     if cursor.seq < last and (not rows or rows[0].seq != cursor.seq + 1):
         raise StaleError(
             "the change feed was truncated while it was being read; retry the request"

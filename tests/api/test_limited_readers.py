@@ -76,7 +76,7 @@ def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
     reply = None
     for new, wanted in (("b", ["/open/a", "/open/b"]), ("c", ["/open/c"])):
         put_many(call.repository, [*(f"/{new}{number}" for number in range(30)), f"/open/{new}"])
-        with patch.object(feed, "MAX_SCAN", 5):
+        with patch.object(feed, "MAX_ROWS_PER_PAGE", 5):
             reply = diff(call, key, reply)
         assert (told(reply), reply["more"]) == ({"files_added": wanted}, False)
 

@@ -121,11 +121,11 @@ def test_listing_returns_each_glob_match_once_and_in_order(filled, texts, scan) 
     wanted = Filter.parse(texts)
     with filled.view() as view:
         expected = [key for key, _ in view.walk() if wanted.passes(from_key(key))]
-    with mock.patch.object(feed, "MAX_SCAN", scan):
+    with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", scan):
         assert [key for page in listing(filled, wanted) for key in page] == expected
 
 
 def test_folder_listing_does_not_scan_the_rest_of_the_tree(filled) -> None:
-    with mock.patch.object(feed, "MAX_SCAN", 6):
+    with mock.patch.object(feed, "MAX_ROWS_PER_PAGE", 6):
         pages = listing(filled, Filter.parse(["/b", "/b/**"]))
     assert pages == [[b"b", b"b\0a", b"b\0ab", b"b\0ab\0x", b"b\0b"]]
