@@ -41,7 +41,7 @@ NO_INLINE: Final = InlineFiles()
 
 def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
     """Return the CHUNK frames of the files that are small enough. Blocking."""
-    names = [content.refs[:HASH_SIZE] for content in contents if is_small(content)]
+    names = [content.refs[:HASH_SIZE] for content in contents if is_small_enough_to_inline(content)]
     return [
         framing.encode_chunk(chunk.id, framing.Codec(chunk.codec), chunk.size, chunk.data)
         for chunk in (repository.stored_chunks(list(dict.fromkeys(names))) if names else ())
@@ -63,7 +63,7 @@ def store_inline(
     """
     names = {chunk.id for chunk in chunks}
     inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
-    are_small = all(map(is_small, contents))
+    are_small = all(map(is_small_enough_to_inline, contents))
     may_be_all = are_small and (len(contents) <= _MAX_LOOKUPS or len(inline) == len(contents))
     if not may_be_all:
         contents = inline  # the others are looked up before they are requested
@@ -100,6 +100,6 @@ def _is_verified(
     return True
 
 
-def is_small(content: Content) -> bool:
+def is_small_enough_to_inline(content: Content) -> bool:
     """Return whether a file consists of one small chunk."""
     return content.only_chunk is not None and content.size <= LARGEST_INLINE
