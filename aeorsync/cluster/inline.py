@@ -24,7 +24,7 @@ INLINE_FILE_LIMIT: Final = 16
 """Approximate number of inline files per page; beyond that, an extra request costs little."""
 _MAX_LOOKUPS: Final = 4 * INLINE_FILE_LIMIT
 """Maximum number of small files per page to look up in the store, unless all were inline."""
-LARGEST_INLINE: Final = 4 * KIB
+MAX_INLINE_BYTES: Final = 4 * KIB
 """Maximum size of an inline file in bytes, of the same order of magnitude as its entry."""
 
 
@@ -102,4 +102,4 @@ def _is_verified(
 
 def is_small_enough_to_inline(content: Content) -> bool:
     """Return whether a file consists of one small chunk."""
-    return content.only_chunk is not None and content.size <= LARGEST_INLINE
+    return content.only_chunk is not None and content.size <= MAX_INLINE_BYTES

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.inline import INLINE_FILE_LIMIT, LARGEST_INLINE, inline_frames, store_inline
+from aeorsync.cluster.inline import INLINE_FILE_LIMIT, MAX_INLINE_BYTES, inline_frames, store_inline
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository
@@ -88,7 +88,7 @@ def test_inline_chunk_that_belongs_to_no_file_is_discarded(
 def test_only_a_few_stored_small_files_count_as_complete(
     ours: Repository, theirs: Repository
 ) -> None:
-    here, large = ours.store_bytes(b"the same"), ours.store_bytes(noise(LARGEST_INLINE + 1))
+    here, large = ours.store_bytes(b"the same"), ours.store_bytes(noise(MAX_INLINE_BYTES + 1))
     assert store_inline(ours, [here], []).has_all_files
     for other in (large, theirs.store_bytes(b"not here"), replace(here, hash=bytes(32))):
         assert not store_inline(ours, [here, other], []).has_all_files
@@ -121,9 +121,9 @@ def test_only_recent_local_writes_are_inlined(
 
 def test_inlining_is_limited_by_file_size_and_count(theirs: Repository) -> None:
     seq = theirs.head.seq
-    put(theirs, "/large", noise(LARGEST_INLINE + 1))
+    put(theirs, "/large", noise(MAX_INLINE_BYTES + 1))
     assert along(theirs, "", seq) == []
-    put(theirs, "/largest", noise(LARGEST_INLINE, 2))
+    put(theirs, "/largest", noise(MAX_INLINE_BYTES, 2))
     assert len(along(theirs, "", seq)) == 1
     for number in range(2 * INLINE_FILE_LIMIT):
         put(theirs, f"/many{number}", b"%d" % number)
