@@ -77,7 +77,7 @@ from aeorsync.storage.records.roles import NO_ROLE_SETTINGS, RoleSettings
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 
-NO_TERMS: Final = PeerSettings()
+NO_PEER_SETTINGS: Final = PeerSettings()
 DEFAULTS: Final = LinkDefaults()
 _log = get_logger(__name__)
 
@@ -227,7 +227,7 @@ class Member:
             link.wake()
 
     async def add_peer(
-        self, address: str, terms: PeerSettings = NO_TERMS, node_id: int | None = None
+        self, address: str, terms: PeerSettings = NO_PEER_SETTINGS, node_id: int | None = None
     ) -> PeerState:
         """Add a link to the node at an address, or update the address of its existing link.
 

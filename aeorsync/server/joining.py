@@ -25,7 +25,7 @@ from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.links.registry import reverse_direction, set_remote_direction
-from aeorsync.cluster.member import NO_TERMS, Member
+from aeorsync.cluster.member import NO_PEER_SETTINGS, Member
 from aeorsync.cluster.members.join import (
     REFUSED,
     Dial,
@@ -241,7 +241,7 @@ class Joiner:
         Joining creates a connection without filters, which would remain after a lost response or a
         crash.
         """
-        if terms == NO_TERMS:
+        if terms == NO_PEER_SETTINGS:
             yield
             return
         links = self.member.links
