@@ -11,7 +11,7 @@ from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.errors import AeorError
 from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 
-TRIGGER_S: Final = 60.0
+SYNC_TIMEOUT_S: Final = 60.0
 """Timeout for one peer's cycle."""
 REPAIR_S: Final = 300.0
 """Timeout for one peer's repair."""
@@ -69,7 +69,7 @@ class TriggerReport(msgspec.Struct, frozen=True, kw_only=True):
 async def run_cycles(
     links: Sequence[Link], *, force_activate: bool, is_push: bool
 ) -> TriggerReport:
-    """Run a cycle over every active link and wait for it, at most `TRIGGER_S` each.
+    """Run a cycle over every active link and wait for it, at most `SYNC_TIMEOUT_S` each.
 
     ``force_activate`` first activates the links that are not active, even if clocks are off.
     """
@@ -112,10 +112,10 @@ async def _run_sync_cycle(link: Link, *, is_push: bool) -> PeerResult:
         text = "changes cannot be pushed to an AeorDB node, because it only pulls"
         return PeerResult(node_id=node_id, ok=False, error=text)
     try:
-        async with asyncio.timeout(TRIGGER_S):
+        async with asyncio.timeout(SYNC_TIMEOUT_S):
             report = await (link.pusher.wait_for_push() if is_push else link.wait_for_pull())
     except TimeoutError:
-        return PeerResult(node_id=node_id, ok=False, error=f"timed out after {TRIGGER_S:g} s")
+        return PeerResult(node_id=node_id, ok=False, error=f"timed out after {SYNC_TIMEOUT_S:g} s")
     except AeorError as error:
         return PeerResult(node_id=node_id, ok=False, error=error.message)
     return PeerResult(

@@ -304,7 +304,7 @@ async def test_forced_trigger_activates_every_reachable_peer(
 async def test_trigger_times_out(
     peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(on_demand, "TRIGGER_S", 0.05)
+    monkeypatch.setattr(on_demand, "SYNC_TIMEOUT_S", 0.05)
     async with network.member(B) as member:
         peer.hang.add("/sync/diff")
         [result] = (await member.trigger()).results
