@@ -13,7 +13,7 @@ from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 
 SYNC_TIMEOUT_S: Final = 60.0
 """Timeout for one peer's cycle."""
-REPAIR_S: Final = 300.0
+REPAIR_TIMEOUT_S: Final = 300.0
 """Timeout for one peer's repair."""
 
 
@@ -150,10 +150,10 @@ async def repair_all(links: Sequence[Link]) -> RepairSummary:
 async def _repair(link: Link) -> RepairResult:
     node_id = link.record.peer_id
     try:
-        async with asyncio.timeout(REPAIR_S):
+        async with asyncio.timeout(REPAIR_TIMEOUT_S):
             report = await link.repairs.wait_for_repair()
     except TimeoutError:
-        text = f"timed out after {REPAIR_S:g} s; the repair continues in the background"
+        text = f"timed out after {REPAIR_TIMEOUT_S:g} s; the repair continues in the background"
         return RepairResult(node_id=node_id, ok=False, error=text)
     except AeorError as error:
         return RepairResult(node_id=node_id, ok=False, error=error.message)
