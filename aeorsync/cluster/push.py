@@ -90,7 +90,7 @@ from aeorsync.wire.limits import GIB, MIB
 from aeorsync.wire.peers import Taken
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, OfferReply
 
-MAX_CONTENT: Final = GIB
+MAX_PAGE_CONTENT_BYTES: Final = GIB
 """Maximum total file size per page, so that the peer acknowledges progress regularly."""
 SEND_BYTES: Final = 4 * MIB
 _READ_IDS: Final = 16
@@ -132,7 +132,7 @@ async def run_push(
         # Read the knowledge vector before the page, so that the trees contain all that it covers.
         known = await bridge.run(context.repository.known_versions)
         page = await bridge.run(
-            read_page, context.repository, push.cursor, push.reader_filter, MAX_CONTENT
+            read_page, context.repository, push.cursor, push.reader_filter, MAX_PAGE_CONTENT_BYTES
         )
         has_more = page.has_more
         if has_more and not page.items:
