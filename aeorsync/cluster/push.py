@@ -92,7 +92,7 @@ from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, Of
 
 MAX_PAGE_CONTENT_BYTES: Final = GIB
 """Maximum total file size per page, so that the peer acknowledges progress regularly."""
-SEND_BYTES: Final = 4 * MIB
+UPLOAD_BATCH_BYTES: Final = 4 * MIB
 _READ_IDS: Final = 16
 _MAX_RESTARTS: Final = 2
 _MAX_RECEIPT: Final = 16_384
@@ -326,9 +326,9 @@ class _Batch:
 
 
 def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
-    """Read chunks, `SEND_BYTES` or a little more. Blocking."""
+    """Read chunks, `UPLOAD_BATCH_BYTES` or a little more. Blocking."""
     batch = _Batch([], [])
-    while batch.read < len(names) and batch.bytes < SEND_BYTES:
+    while batch.read < len(names) and batch.bytes < UPLOAD_BATCH_BYTES:
         part = names[batch.read : batch.read + _READ_IDS]
         found = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
         batch.missing += (name for name in part if name not in found)

@@ -124,7 +124,7 @@ def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_MISSING_CHUNKS", 20)
-    monkeypatch.setattr(push, "SEND_BYTES", MIB // 2)
+    monkeypatch.setattr(push, "UPLOAD_BATCH_BYTES", MIB // 2)
     monkeypatch.setattr(push, "_READ_IDS", 2)
     data = noise(7 * MIB)
     put_large(ours, "/big", data)
