@@ -93,7 +93,7 @@ from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, Of
 MAX_PAGE_CONTENT_BYTES: Final = GIB
 """Maximum total file size per page, so that the peer acknowledges progress regularly."""
 UPLOAD_BATCH_BYTES: Final = 4 * MIB
-_READ_IDS: Final = 16
+_CHUNKS_PER_READ: Final = 16
 _MAX_RESTARTS: Final = 2
 _MAX_RECEIPT: Final = 16_384
 
@@ -329,7 +329,7 @@ def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
     """Read chunks, `UPLOAD_BATCH_BYTES` or a little more. Blocking."""
     batch = _Batch([], [])
     while batch.read < len(names) and batch.bytes < UPLOAD_BATCH_BYTES:
-        part = names[batch.read : batch.read + _READ_IDS]
+        part = names[batch.read : batch.read + _CHUNKS_PER_READ]
         found = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
         batch.missing += (name for name in part if name not in found)
         for chunk in (found[name] for name in part if name in found):
