@@ -125,7 +125,7 @@ async def run_push(
     mark = await bridge.run(LinkStore(context.repository).pushed, context.link)
     if mark is not None and not mark.can_resume(context.link, context.database):
         mark = None
-    push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
+    push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)
     reply: OfferReply | None = None
     has_more = True
     while has_more:
@@ -153,7 +153,7 @@ async def run_push(
     )
 
 
-class _Push:
+class _PushCycle:
     """A running push cycle. Used only by one task and its child tasks."""
 
     def __init__(
