@@ -315,7 +315,7 @@ class _PushCycle:
 
 
 @dataclass(slots=True)
-class _Batch:
+class _ChunkBatch:
     """Chunks to send together."""
 
     frames: list[Buffer]  # in parts, to be joined once
@@ -325,9 +325,9 @@ class _Batch:
     size: int = 0  # uncompressed size
 
 
-def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
+def _read_batch(repository: Repository, names: Sequence[bytes]) -> _ChunkBatch:
     """Read chunks, `UPLOAD_BATCH_BYTES` or a little more. Blocking."""
-    batch = _Batch([], [])
+    batch = _ChunkBatch([], [])
     while batch.read < len(names) and batch.bytes < UPLOAD_BATCH_BYTES:
         part = names[batch.read : batch.read + _CHUNKS_PER_READ]
         found = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
