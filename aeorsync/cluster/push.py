@@ -289,7 +289,7 @@ class _PushCycle:
         self.cursor = page.cursor
         self._receipt, self._peer_filters = reply.receipt, _accepted_filters(reply)
         if self._records_position and has_moved and not self.report.is_partial:
-            await bridge.run(_record, self._context, reply, page.cursor)
+            await bridge.run(_save_push_position, self._context, reply, page.cursor)
 
     async def _upload_chunks(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
         """Send chunks; return those that are missing here, or that the peer refused as damaged."""
@@ -369,7 +369,7 @@ def _accepted_filters(reply: OfferReply) -> Filters:
     return reply.sync_paths, reply.excludes
 
 
-def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
+def _save_push_position(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
     """Store the peer's position. Blocking; durable on return."""
     mark = PushRecord(
         node_id=context.link.peer_id,
