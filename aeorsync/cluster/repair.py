@@ -46,7 +46,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.sync import KeyedEntry, pack
 
-BATCH: Final = 128
+NODES_PER_REQUEST: Final = 128
 """Tree nodes per request."""
 PASSES: Final = 5
 """Maximum number of descents per repair, if the peer keeps dropping tree nodes."""
@@ -176,9 +176,9 @@ class _Repair:
         return self.max_differences is not None and self.report.compared > self.max_differences
 
     def _next_node_ids(self) -> list[bytes]:
-        names = self.live_descent.wanted(BATCH)
+        names = self.live_descent.wanted(NODES_PER_REQUEST)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
-        return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
+        return list(dict.fromkeys([*names, *self.graves.wanted(NODES_PER_REQUEST - len(names))]))
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
         response = await self.context.remote.fetch_tree_nodes(names)
