@@ -48,7 +48,7 @@ from aeorsync.wire.sync import KeyedEntry, pack
 
 NODES_PER_REQUEST: Final = 128
 """Tree nodes per request."""
-PASSES: Final = 5
+MAX_DESCENTS: Final = 5
 """Maximum number of descents per repair, if the peer keeps dropping tree nodes."""
 _PAGE: Final = 4_000
 _MAX_LOST: Final = 1_000
@@ -129,7 +129,7 @@ class _Repair:
     graves: Descent = field(init=False)
 
     async def run(self) -> RepairReport:
-        """Descend until all differences were seen, or `PASSES` times."""
+        """Descend until all differences were seen, or `MAX_DESCENTS` times."""
         passes = 0
         while True:
             try:
@@ -140,7 +140,7 @@ class _Repair:
             passes += 1
             if is_whole or self._exceeds_limit():
                 return self.report
-            if passes == PASSES:
+            if passes == MAX_DESCENTS:
                 self.report.pulled = self.report.pulled.with_problem(Problem("/", _NOT_HELD))
                 return self.report
             await asyncio.sleep(_RETRY_PAUSE_S * passes)
