@@ -50,7 +50,7 @@ NODES_PER_REQUEST: Final = 128
 """Tree nodes per request."""
 MAX_DESCENTS: Final = 5
 """Maximum number of descents per repair, if the peer keeps dropping tree nodes."""
-_PAGE: Final = 4_000
+_ENTRIES_PER_PAGE: Final = 4_000
 _MAX_LOST: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
 _RETRY_PAUSE_S: Final = 0.05
@@ -158,8 +158,8 @@ class _Repair:
             response = await self._request_nodes(names)
             items = await bridge.run(self._compare, response)
             is_whole = is_whole and not response.missing
-            for at in range(0, len(items), _PAGE):
-                await self._apply_entries(items[at : at + _PAGE])
+            for at in range(0, len(items), _ENTRIES_PER_PAGE):
+                await self._apply_entries(items[at : at + _ENTRIES_PER_PAGE])
             if self.is_gentle:
                 spent = asyncio.get_running_loop().time() - began
                 await asyncio.sleep(min(spent, _MAX_PAUSE_S))
