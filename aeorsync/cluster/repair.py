@@ -51,7 +51,7 @@ NODES_PER_REQUEST: Final = 128
 MAX_DESCENTS: Final = 5
 """Maximum number of descents per repair, if the peer keeps dropping tree nodes."""
 _ENTRIES_PER_PAGE: Final = 4_000
-_MAX_LOST: Final = 1_000
+_MAX_REFETCHED_NODES: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
 _RETRY_PAUSE_S: Final = 0.05
 _NOT_HELD: Final = (
@@ -242,7 +242,7 @@ class _Repair:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
         response = await self._request_nodes([lost.name])
         body = response.bodies.get(lost.name)
-        if body is None or self.report.refetched_nodes >= _MAX_LOST:
+        if body is None or self.report.refetched_nodes >= _MAX_REFETCHED_NODES:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
         await bridge.run(self.context.repository.trees.repair_node, lost.name, body)
