@@ -54,7 +54,7 @@ _ENTRIES_PER_PAGE: Final = 4_000
 _MAX_REFETCHED_NODES: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
 _RETRY_PAUSE_S: Final = 0.05
-_NOT_HELD: Final = (
+_TREE_UNAVAILABLE_MESSAGE: Final = (
     "the peer does not hold the tree that it reported: it writes faster than this node can "
     "read, or its tree is damaged; the differences found were repaired, and the rest will be "
     "retried"
@@ -141,7 +141,7 @@ class _Repair:
             if is_whole or self._exceeds_limit():
                 return self.report
             if passes == MAX_DESCENTS:
-                self.report.pulled = self.report.pulled.with_problem(Problem("/", _NOT_HELD))
+                self.report.pulled = self.report.pulled.with_problem(Problem("/", _TREE_UNAVAILABLE_MESSAGE))
                 return self.report
             await asyncio.sleep(_RETRY_PAUSE_S * passes)
 
