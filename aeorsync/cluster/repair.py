@@ -194,7 +194,7 @@ class _Repair:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
         for descent, tree in zip((self.live_descent, self.graves), ours, strict=True):
-            yield descent, LocalTree(tree.root, partial(_read_named, tree.read))
+            yield descent, LocalTree(tree.root, partial(_read_node_or_report_loss, tree.read))
 
     def _compare_roots(self) -> None:
         with self.context.repository.view() as view:
@@ -249,7 +249,7 @@ class _Repair:
         self.report.refetched_nodes += 1
 
 
-def _read_named(read: Reader, name: bytes) -> Node:
+def _read_node_or_report_loss(read: Reader, name: bytes) -> Node:
     try:
         return read(name)
     except CorruptError as error:
