@@ -264,7 +264,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
     mesh, between copies of a data folder, and after a cursor has become invalid. With few files or
     many differences, the listing is cheaper.
     """
-    count = await bridge.run(_count, context.repository)
+    count = await bridge.run(_count_entries, context.repository)
     if count < _SMALL_LISTING and not context.link.meshed:
         return await run_cycle(context)
     try:
@@ -281,6 +281,6 @@ async def run_first_cycle(context: PeerContext) -> Report:
     return await run_cycle(msgspec.structs.replace(context, held=repair.merged_roots), before=before)
 
 
-def _count(repository: Repository) -> int:
+def _count_entries(repository: Repository) -> int:
     with repository.view() as view:
         return view.count()
