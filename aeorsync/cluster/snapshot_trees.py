@@ -28,7 +28,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 
-PAUSE_S: Final = 5.0
+POLL_INTERVAL_S: Final = 5.0
 """Pause between two checks for new records."""
 RETRY_S: Final = 60.0
 """Pause between two attempts to complete a tree."""
@@ -58,7 +58,7 @@ class SnapshotTrees:
             is_whole = root == self._seen or await self.fetch_incomplete_trees()
             if is_whole:
                 self._seen = root
-            await (asyncio.sleep(PAUSE_S) if is_whole else self._wait_before_retry())
+            await (asyncio.sleep(POLL_INTERVAL_S) if is_whole else self._wait_before_retry())
 
     async def _wait_before_retry(self) -> None:
         """Wait before the next attempt, or until a peer becomes active if there was none.
@@ -68,7 +68,7 @@ class SnapshotTrees:
         loop = asyncio.get_running_loop()
         end = loop.time() + RETRY_S
         while (left := end - loop.time()) > 0:
-            await asyncio.sleep(min(PAUSE_S, left))
+            await asyncio.sleep(min(POLL_INTERVAL_S, left))
             if self._is_alone and self._source.peers():
                 return
 

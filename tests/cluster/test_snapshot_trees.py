@@ -32,7 +32,7 @@ THEN = {f"/file{at:03d}": b"old %d" % at for at in range(150)}
 
 @pytest.fixture(autouse=True)
 def _short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_trees, "PAUSE_S", 0.005)
+    monkeypatch.setattr(snapshot_trees, "POLL_INTERVAL_S", 0.005)
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005)
 
 
