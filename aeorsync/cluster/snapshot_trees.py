@@ -32,7 +32,7 @@ POLL_INTERVAL_S: Final = 5.0
 """Pause between two checks for new records."""
 RETRY_S: Final = 60.0
 """Pause between two attempts to complete a tree."""
-BATCH: Final = 128
+NODES_PER_STEP: Final = 128
 """Tree nodes of one step."""
 _MAX_BYTES: Final = 6 << 20
 _MAX_PAUSE_S: Final = 1.0
@@ -119,7 +119,7 @@ class SnapshotTrees:
 
     async def _fetch_whole_tree(self, root: bytes) -> None:
         descent = Descent(root)
-        while names := descent.wanted(BATCH):
+        while names := descent.wanted(NODES_PER_STEP):
             began = asyncio.get_running_loop().time()
             await self._fetch_nodes(descent, names)
             contents = await bridge.run(self._descend_local_nodes, descent, names)
