@@ -54,7 +54,7 @@ from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
-from aeorsync.cluster.snapshot_trees import SnapshotTrees
+from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
@@ -155,7 +155,7 @@ class Member:
         self.rebalancer = Rebalancer(self.holdings, self.content_fetcher, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
-        self.snapshot_trees = SnapshotTrees(repository, whole)
+        self.snapshot_trees = SnapshotTreeFetcher(repository, whole)
         self.leaving = Departure(self._context, self.holdings, self.guarantees, self.snapshot_trees)
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)

@@ -40,7 +40,7 @@ _MAX_PAUSE_S: Final = 1.0
 _log = get_logger(__name__)
 
 
-class SnapshotTrees:
+class SnapshotTreeFetcher:
     """Completes the trees that must stay readable. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, source: ContentFetcher) -> None:

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from aeorsync.cluster import snapshot_trees
-from aeorsync.cluster.snapshot_trees import SnapshotTrees
+from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import join
@@ -76,7 +76,7 @@ def is_whole(repository: Repository, root: bytes) -> bool:
 
 def completes(ours: Repository, *peers: FakePeer) -> bool:
     remotes = [peer.remote(f"http://peer{number}") for number, peer in enumerate(peers)]
-    return run(SnapshotTrees(ours, ContentFetcher(ours, lambda: remotes)).fetch_incomplete_trees())
+    return run(SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).fetch_incomplete_trees())
 
 
 def cut_off(peer: FakePeer, answers: int) -> FakePeer:
@@ -152,7 +152,7 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     # If there was no peer to ask, the retry delay does not apply.
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_linked else 600)
     remotes, peer.down = [peer.remote()] if is_linked else [], True
-    async with beside(SnapshotTrees(ours, ContentFetcher(ours, lambda: remotes)).run()):
+    async with beside(SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).run()):
         await asyncio.sleep(0.05)
         remotes, peer.down = [peer.remote()], False
         await until(lambda: ours.notes("past trees"))

@@ -30,7 +30,7 @@ from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
 from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
-from aeorsync.cluster.snapshot_trees import SnapshotTrees
+from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
 from aeorsync.core.write_permissions import EVERYTHING
@@ -101,7 +101,7 @@ class Departure:
         context: LinkContext,
         holdings: Holdings,
         guarantees: Guarantees,
-        trees: SnapshotTrees,
+        trees: SnapshotTreeFetcher,
     ) -> None:
         self._repository, self._placement = context.repository, context.repository.placement
         self._node_id, self._rights, self._dial = context.node_id, context.rights, context.dial

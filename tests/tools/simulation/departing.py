@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aeorsync.cluster.acknowledgements.voters import Voters
 from aeorsync.cluster.peers.scope import WRITES_ALL
 from aeorsync.cluster.placement.leaving import Departure
-from aeorsync.cluster.snapshot_trees import SnapshotTrees
+from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.errors import AeorError, QuorumError
 from aeorsync.storage.tree.views import is_system_key
 from tests.tools.simulation.acts import step
@@ -43,7 +43,7 @@ def make_leaving(node: "PlacedNode") -> Departure:
         repository=node.repository, node_id=node.id, rights=WRITES_ALL, dial=None
     )
     peers: Any = Unheard(node)
-    return Departure(site, node.holdings, peers, SnapshotTrees(node.repository, node.source))
+    return Departure(site, node.holdings, peers, SnapshotTreeFetcher(node.repository, node.source))
 
 
 async def depart(run: "Placed", node: "PlacedNode") -> bool:

@@ -27,7 +27,7 @@ from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
-from aeorsync.cluster.snapshot_trees import SnapshotTrees
+from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceList
@@ -434,7 +434,7 @@ class Placed(Small):
         lost = {*damaged, *node.repository.damage.lost(100)}
         await node.source.fetch_chunks(lost)
         node.repository.damage.lost(1)  # it forgets those that are here again
-        trees = SnapshotTrees(node.repository, node.source)
+        trees = SnapshotTreeFetcher(node.repository, node.source)
         is_whole = await trees.fetch_incomplete_trees() or len(self.up()) < len(self.nodes)
         return await node.keeper.rebalance() and is_whole
 
@@ -632,6 +632,6 @@ async def _undelete(run: Placed, at: int, path: str) -> None:
     if entry is None or not visible_versions(entry).winner.deleted:
         return
     content = last_deleted_version(entry).content
-    await SnapshotTrees(node.repository, node.source).fetch_contents([content])
+    await SnapshotTreeFetcher(node.repository, node.source).fetch_contents([content])
     if not node.repository.lacking([content])[0]:
         commit(node, lambda draft: restore(draft, parse(path)))
