@@ -47,7 +47,7 @@ STALL_S: Final = 1.0
 """Seconds without a chunk after which another node is queried in parallel."""
 TIMEOUT_S: Final = 10.0
 """Seconds without a chunk after which the fetch fails, once all nodes were queried."""
-PAUSE_S: Final = 15.0
+RESTORE_PAUSE_S: Final = 15.0
 """Pause between attempts to fetch damaged chunks."""
 MAX_PAUSE_S: Final = 3600.0
 """Maximum of that pause, which doubles while no node has any of the chunks."""
@@ -77,7 +77,7 @@ class ContentFetcher:
 
     async def run(self) -> None:
         """Periodically fetch damaged or lost chunks again; runs until cancelled."""
-        pause = PAUSE_S
+        pause = RESTORE_PAUSE_S
         try:
             while True:
                 lost = await bridge.run(self._repository.damage.lost, BATCH)
@@ -85,7 +85,7 @@ class ContentFetcher:
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
                 made_no_progress = bool(lost) and len(left) == len(lost)
-                pause = min(pause * 2, MAX_PAUSE_S) if made_no_progress else PAUSE_S
+                pause = min(pause * 2, MAX_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
                 await asyncio.sleep(pause)
         finally:
             with suppress(asyncio.CancelledError):

@@ -114,7 +114,7 @@ async def test_background_repair_works_over_a_connection_too_slow_for_reads(
 async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
     peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(source_module, "PAUSE_S", 0.01)
+    monkeypatch.setattr(source_module, "RESTORE_PAUSE_S", 0.01)
     clock, began = FakeClock(), time.monotonic()
     with closing(damaged(memory_repository(node=1, wall=clock))) as ours:
         async with beside(source(ours, peer).run()):
