@@ -49,7 +49,7 @@ TIMEOUT_S: Final = 10.0
 """Seconds without a chunk after which the fetch fails, once all nodes were queried."""
 RESTORE_PAUSE_S: Final = 15.0
 """Pause between attempts to fetch damaged chunks."""
-MAX_PAUSE_S: Final = 3600.0
+MAX_RESTORE_PAUSE_S: Final = 3600.0
 """Maximum of that pause, which doubles while no node has any of the chunks."""
 BATCH: Final = 200
 """Damaged chunks that are fetched at a time."""
@@ -85,7 +85,7 @@ class ContentFetcher:
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
                 made_no_progress = bool(lost) and len(left) == len(lost)
-                pause = min(pause * 2, MAX_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
+                pause = min(pause * 2, MAX_RESTORE_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
                 await asyncio.sleep(pause)
         finally:
             with suppress(asyncio.CancelledError):
