@@ -51,7 +51,7 @@ RESTORE_PAUSE_S: Final = 15.0
 """Pause between attempts to fetch damaged chunks."""
 MAX_RESTORE_PAUSE_S: Final = 3600.0
 """Maximum of that pause, which doubles while no node has any of the chunks."""
-BATCH: Final = 200
+RESTORE_BATCH_CHUNKS: Final = 200
 """Damaged chunks that are fetched at a time."""
 _WINDOW: Final = 256
 """Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
@@ -80,7 +80,7 @@ class ContentFetcher:
         pause = RESTORE_PAUSE_S
         try:
             while True:
-                lost = await bridge.run(self._repository.damage.lost, BATCH)
+                lost = await bridge.run(self._repository.damage.lost, RESTORE_BATCH_CHUNKS)
                 left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
