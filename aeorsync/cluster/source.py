@@ -53,7 +53,7 @@ MAX_RESTORE_PAUSE_S: Final = 3600.0
 """Maximum of that pause, which doubles while no node has any of the chunks."""
 RESTORE_BATCH_CHUNKS: Final = 200
 """Damaged chunks that are fetched at a time."""
-_WINDOW: Final = 256
+_PREFETCH_WINDOW: Final = 256
 """Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
 _WAIT_BATCH: Final = 64
 """Number of in-flight chunks that a reader waits for at a time."""
@@ -147,11 +147,11 @@ class ContentFetcher:
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
         has_space = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
-        unrequested = await self._find_unrequested_chunks([*names, *ahead[:_WINDOW]] if has_space else names)
+        unrequested = await self._find_unrequested_chunks([*names, *ahead[:_PREFETCH_WINDOW]] if has_space else names)
         is_begun = not any(name in names for name in unrequested)
         if not is_begun:
             self._start_chunk_fetch(unrequested)
-            if len(ahead) > _WINDOW:
+            if len(ahead) > _PREFETCH_WINDOW:
                 self._start_task(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
         awaited = [*names, *ahead[:_WAIT_BATCH]] if is_begun else names
@@ -164,8 +164,8 @@ class ContentFetcher:
     async def _prefetch(self, names: Sequence[bytes]) -> None:
         """Prefetch chunks for as long as the reader continues and there is free space."""
         borrowed = self._repository.chunk_source
-        for at in range(_WINDOW, len(names), _WINDOW // 2):
-            middle = names[at - _WINDOW // 2]
+        for at in range(_PREFETCH_WINDOW, len(names), _PREFETCH_WINDOW // 2):
+            middle = names[at - _PREFETCH_WINDOW // 2]
             try:
                 async with asyncio.timeout(TIMEOUT_S):
                     if middle in self._in_flight:
@@ -175,7 +175,7 @@ class ContentFetcher:
                 return
             if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
-            self._start_chunk_fetch(await self._find_unrequested_chunks(names[at : at + _WINDOW // 2]))
+            self._start_chunk_fetch(await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2]))
 
     async def _find_unrequested_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         """Return the chunks that are missing locally and have not been requested yet.
