@@ -59,7 +59,7 @@ _WAIT_BATCH: Final = 64
 """Number of in-flight chunks that a reader waits for at a time."""
 _MIN_PREFETCH_SPACE: Final = 32 * MIB
 """Free space for borrowed chunks below which prefetching stops."""
-_Waiting = dict[bytes, asyncio.Future[bool]]
+_PendingChunks = dict[bytes, asyncio.Future[bool]]
 """Chunks in flight; each future's result is whether its chunk arrived."""
 _log = get_logger(__name__)
 
@@ -71,7 +71,7 @@ class ContentFetcher:
         """``peers`` returns the connections to the peers to query, nearest first."""
         self.peers = peers
         self._repository = repository
-        self._in_flight: _Waiting = {}
+        self._in_flight: _PendingChunks = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._last_sender: PeerClient | None = None
 
@@ -208,7 +208,7 @@ class ContentFetcher:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _fetch_from_peers(self, waiting: _Waiting, kept: Collection[bytes]) -> None:
+    async def _fetch_from_peers(self, waiting: _PendingChunks, kept: Collection[bytes]) -> None:
         """Request chunks from each node in turn, adding the next node when one stalls.
 
         Chunks that arrive are removed from ``waiting``. Those in ``kept`` are stored.
@@ -240,7 +240,7 @@ class ContentFetcher:
             self._finish_pending_chunks([*waiting], waiting, came=False)  # they may be requested again
 
     async def _fetch_from(
-        self, remote: PeerClient, waiting: _Waiting, kept: Collection[bytes]
+        self, remote: PeerClient, waiting: _PendingChunks, kept: Collection[bytes]
     ) -> None:
         """Request all outstanding chunks from one node."""
         borrowed = self._repository.chunk_source
@@ -269,7 +269,7 @@ class ContentFetcher:
                 valid.append(chunk.id)
         return valid
 
-    def _finish_pending_chunks(self, names: Iterable[bytes], waiting: _Waiting, *, came: bool = True) -> None:
+    def _finish_pending_chunks(self, names: Iterable[bytes], waiting: _PendingChunks, *, came: bool = True) -> None:
         for name in names:
             future = waiting.pop(name, None)
             if future is not None:
