@@ -229,7 +229,7 @@ class ContentFetcher:
                 elif not requests or now() - progress_at > TIMEOUT_S:
                     return
                 before = len(waiting)
-                requests = await _until_stuck(requests, waiting)
+                requests = await _wait_for_result_or_stall(requests, waiting)
                 if len(waiting) < before:
                     progress_at = now()
         except AeorError as error:
@@ -297,7 +297,7 @@ async def _request_chunks(
         )
 
 
-async def _until_stuck(
+async def _wait_for_result_or_stall(
     requests: "set[asyncio.Task[None]]", waiting: Sized
 ) -> "set[asyncio.Task[None]]":
     """Wait until a task has ended, or nothing has arrived for `STALL_S`; return the others."""
