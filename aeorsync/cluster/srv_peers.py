@@ -17,7 +17,7 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
-FIRST_S: Final = 5.0
+FIRST_LOOKUP_RETRY_S: Final = 5.0
 """Pause after a failed lookup, until the first lookup succeeds."""
 _log = get_logger(__name__)
 
@@ -66,7 +66,7 @@ class SrvPeers:
         while self._service is not None and self.state is not None:
             self.state = state = await self._discover(self._service, self.state)
             if state.read_at is None:
-                await asyncio.sleep(min(FIRST_S, self._interval_s or FIRST_S))
+                await asyncio.sleep(min(FIRST_LOOKUP_RETRY_S, self._interval_s or FIRST_LOOKUP_RETRY_S))
             elif self._interval_s:
                 await asyncio.sleep(self._interval_s)
             else:
