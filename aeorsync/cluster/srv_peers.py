@@ -41,7 +41,7 @@ class SrvState(msgspec.Struct, frozen=True):
     error: str | None = None
 
 
-class SrvPeers:
+class SrvPeerDiscovery:
     """Looks for nodes by SRV records. Belongs to one event loop."""
 
     def __init__(

@@ -24,7 +24,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import purge_regularly
 from aeorsync.cluster.peers.scope import passes_from
-from aeorsync.cluster.srv_peers import SrvPeers
+from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import is_loopback
 from aeorsync.core.paths import TreePath
@@ -80,7 +80,7 @@ class BackgroundServices:
     node: Node
     data: OpenedData
     settings: Settings
-    srv: SrvPeers
+    srv: SrvPeerDiscovery
     supervisor: Supervisor
 
     async def start(self, port: int, restart: Callable[[], None]) -> None:
@@ -187,11 +187,11 @@ async def complete_pending_join(
                     await anext(commits)
 
 
-def create_srv_discovery(settings: Settings, member: Member) -> SrvPeers:
+def create_srv_discovery(settings: Settings, member: Member) -> SrvPeerDiscovery:
     """Return the peer discovery through DNS SRV records."""
     scheme = "https" if settings.has_tls else "http"
     interval = settings.peers_srv_interval
-    return SrvPeers(member, settings.peers_srv, SystemClock(), interval, scheme)
+    return SrvPeerDiscovery(member, settings.peers_srv, SystemClock(), interval, scheme)
 
 
 # Scheduled tasks

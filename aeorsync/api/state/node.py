@@ -22,7 +22,7 @@ from aeorsync.api.state.transient_events import TransientEvents
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.push import PushReceiver
-from aeorsync.cluster.srv_peers import SrvPeers
+from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -164,7 +164,7 @@ class Node:
     # Joins another cluster; None where no server runs that could restart.
     joiner: ClusterJoiner | None = None
     # Peer connections discovered by SRV records. None if not configured.
-    srv_peers: SrvPeers | None = None
+    srv_peers: SrvPeerDiscovery | None = None
     search: Search | None = None  # the search index; None if search is disabled
     sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
     # Host names by which root callers reached the node over HTTPS.
