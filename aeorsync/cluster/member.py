@@ -22,7 +22,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, Guarantees
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, ConsistencyGuarantees
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
@@ -148,7 +148,7 @@ class Member:
         def links() -> Mapping[int, Link]:
             return self.links.all
 
-        self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
+        self.guarantees = ConsistencyGuarantees(self._context, self.roster, links, self.roles, terms)
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
         self.holdings = Holdings(repository, links, wall)

@@ -36,7 +36,7 @@ from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.acknowledgements.guarantees import Guarantees
+from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
@@ -141,7 +141,7 @@ class NoMember:
     versionless: VersionlessPeers
     policies: Policies
     roster: Roster
-    guarantees: Guarantees
+    guarantees: ConsistencyGuarantees
     absence = Absence(cast("Repository", None), FakeClock(), None)
     shut_out = SimpleNamespace(reason=None)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, Guarantees
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, ConsistencyGuarantees
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
@@ -18,11 +18,11 @@ def guarantees_alone(
     wall: WallClock,
     links: Mapping[int, Link] | None = None,
     terms: ConsistencySettings = EVENTUAL,
-) -> Guarantees:
+) -> ConsistencyGuarantees:
     """Those of a node whose links a test chooses; without any, it has none."""
     own = repository.head.node
     roles = Roles(repository)
     rights = WriteRights(own, lambda: repository.policies.table, roles.all)
     dial = FakePeer(repository).remote
     site = LinkContext(repository, own, wall, dial, 60, lambda: 0.0, rights=rights)
-    return Guarantees(site, Roster(repository), lambda: links or {}, roles, terms)
+    return ConsistencyGuarantees(site, Roster(repository), lambda: links or {}, roles, terms)

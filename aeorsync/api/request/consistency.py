@@ -17,7 +17,7 @@ from starlette.responses import Response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
 from aeorsync.api.web.idempotency import AlreadyExecutedError, IdempotentRequest
-from aeorsync.cluster.acknowledgements.guarantees import Guarantees
+from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.errors import AeorError, BadRequestError
@@ -135,7 +135,7 @@ def _requested_level(call: Call) -> Level | None:
     return None if text is None else parse_level(text)
 
 
-def _ack_timeout(call: Call, guarantees: Guarantees) -> float:
+def _ack_timeout(call: Call, guarantees: ConsistencyGuarantees) -> float:
     text = call.request.headers.get(ACK_TIMEOUT)
     if text is None:
         return guarantees.settings.timeout_s

@@ -1,7 +1,7 @@
 """Implements consistency levels: waits for write acknowledgements and for quorum reads.
 
 The API requests these guarantees, peers report their positions, and the health and metrics
-endpoints read their figures from here. `Member` creates one `Guarantees` per node.
+endpoints read their figures from here. `Member` creates one `ConsistencyGuarantees` per node.
 """
 
 import asyncio
@@ -54,7 +54,7 @@ class PeerProgress(msgspec.Struct, frozen=True):
     pending_acks: int = 0  # unacknowledged requests whose clients are waiting
 
 
-class Guarantees:
+class ConsistencyGuarantees:
     """The guarantees of one node. Belongs to its event loop."""
 
     def __init__(

@@ -23,7 +23,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.acknowledgements.guarantees import Guarantees
+from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
@@ -100,7 +100,7 @@ class Departure:
         self,
         context: LinkContext,
         holdings: Holdings,
-        guarantees: Guarantees,
+        guarantees: ConsistencyGuarantees,
         trees: SnapshotTreeFetcher,
     ) -> None:
         self._repository, self._placement = context.repository, context.repository.placement
