@@ -14,7 +14,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.core.replication.failure_detector import Presence
@@ -178,7 +178,7 @@ class _MemberReports(NamedTuple):
     facts: Mapping[int, NodeFacts]
     names: Mapping[int, str]
     roles: Mapping[int, Role]
-    progress: Mapping[int, PeerProgress | None]
+    progress: Mapping[int, PeerLag | None]
 
 
 def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:

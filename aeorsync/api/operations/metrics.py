@@ -12,7 +12,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.counters import MEDIA_TYPE, ScrapeValues
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
-from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.lag import SyncHealth, sync_health
 from aeorsync.cluster.peers.records import PeerState, is_id
@@ -79,7 +79,7 @@ async def show_metrics(call: Call) -> Response:
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})
 
 
-def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerProgress]:
+def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerLag]:
     """Return the replication progress of each peer that reports it. Blocking."""
     told = ((peer.node_id, member.guarantees.peer_lag(peer.node_id)) for peer in peers)
     return {node_id: progress for node_id, progress in told if progress is not None}

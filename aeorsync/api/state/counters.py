@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.lag import SyncHealth
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.sync_stats import CycleTotals as CycleSums
@@ -118,7 +118,7 @@ class ScrapeValues:
     peers: list[PeerState]
     names: Mapping[int, str]  # what nodes call themselves, by node id
     # Replication progress of the peers that report it, by node id.
-    progress: Mapping[int, PeerProgress]
+    progress: Mapping[int, PeerLag]
     waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
     cycle_totals: Mapping[
         tuple[int, Direction], CycleSums

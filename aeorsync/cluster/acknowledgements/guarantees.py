@@ -46,7 +46,7 @@ class ConsistencySettings(msgspec.Struct, frozen=True):
 EVENTUAL: Final = ConsistencySettings()
 
 
-class PeerProgress(msgspec.Struct, frozen=True):
+class PeerLag(msgspec.Struct, frozen=True):
     """The replication lag of one peer."""
 
     queue_size: int = 0  # unacknowledged local changes, at most `MAX_QUEUE`
@@ -254,7 +254,7 @@ class ConsistencyGuarantees:
         responded = (done & self.positions.voting_nodes() - gaps.unsure) | voters.here
         return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
 
-    def peer_lag(self, node_id: int) -> PeerProgress | None:
+    def peer_lag(self, node_id: int) -> PeerLag | None:
         """Return a peer's replication lag; None if it has reported no position. Blocking."""
         position = self.positions.for_node(node_id)
         if position is None:
@@ -268,7 +268,7 @@ class ConsistencyGuarantees:
             if row.via not in elsewhere and node_id not in voters.nodes_filtering_out(row.key)
         ]
         lag = self._times.age_ms(lacking[0]) if lacking else 0
-        return PeerProgress(len(lacking), lag, len(waiting))
+        return PeerLag(len(lacking), lag, len(waiting))
 
 
 async def _pull(link: Link) -> int | None:

@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from aeorsync import __version__
 from aeorsync.api.state.counters import SIZES_CACHE_S, Counters
-from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
 from aeorsync.cluster.placement.rebalancer import Moves
@@ -56,8 +56,8 @@ class Links:
     def peers(self) -> list[PeerState]:
         return self.states
 
-    def progress(self, node_id: int) -> PeerProgress | None:
-        return PeerProgress(queue_size=4, lag_ms=700) if node_id == 2 else None
+    def progress(self, node_id: int) -> PeerLag | None:
+        return PeerLag(queue_size=4, lag_ms=700) if node_id == 2 else None
 
     def names(self) -> dict[int, str]:
         return {3: "cellar"}
