@@ -31,7 +31,7 @@ from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import Taken
 
-MAX_QUEUE: Final = 10_000
+MAX_COUNTED_CHANGES: Final = 10_000
 """Maximum number of unacknowledged changes that are counted per peer."""
 _MAX_COMMITS: Final = 4096
 
@@ -49,7 +49,7 @@ EVENTUAL: Final = ConsistencySettings()
 class PeerLag(msgspec.Struct, frozen=True):
     """The replication lag of one peer."""
 
-    queue_size: int = 0  # unacknowledged local changes, at most `MAX_QUEUE`
+    queue_size: int = 0  # unacknowledged local changes, at most `MAX_COUNTED_CHANGES`
     lag_ms: int = 0  # milliseconds since the oldest of them was made; 0 without any
     pending_acks: int = 0  # unacknowledged requests whose clients are waiting
 
@@ -264,7 +264,7 @@ class ConsistencyGuarantees:
         voters, elsewhere = self.writers.voters, position.direct_sources | {node_id}
         lacking = [
             row.seq
-            for row in self._repository.changes(position.seq, MAX_QUEUE)
+            for row in self._repository.changes(position.seq, MAX_COUNTED_CHANGES)
             if row.via not in elsewhere and node_id not in voters.nodes_filtering_out(row.key)
         ]
         lag = self._times.age_ms(lacking[0]) if lacking else 0
