@@ -50,7 +50,7 @@ class QuorumExclusions(NamedTuple):
     unsure: Nodes = _NOBODY
 
 
-NO_GAPS = QuorumExclusions()
+NO_EXCLUSIONS = QuorumExclusions()
 
 
 class Voters(msgspec.Struct, frozen=True):
@@ -75,12 +75,12 @@ class Voters(msgspec.Struct, frozen=True):
     @property
     def unknown_path_exclusions(self) -> QuorumExclusions:
         """The exclusions to use when the paths are unknown."""
-        return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
+        return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_EXCLUSIONS
 
     def exclusions_for_keys(self, keys: Iterable[bytes]) -> set[QuorumExclusions]:
         """Return the distinct exclusions for the paths with these tree keys."""
         if not self.filtered and self.writable.is_everything and self.placement is None:
-            return {NO_GAPS}
+            return {NO_EXCLUSIONS}
         known = [(key, self._exclusions_for_key(key)) for key in keys]
         found = {exclusion for _, exclusion in known} or {self.unknown_path_exclusions}
         return found.union(*(self._content_exclusions(key, exclusion) for key, exclusion in known))

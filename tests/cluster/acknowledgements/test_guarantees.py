@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from aeorsync.cluster.acknowledgements.voters import NO_GAPS, OwnVote
+from aeorsync.cluster.acknowledgements.voters import NO_EXCLUSIONS, OwnVote
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import Report
@@ -246,9 +246,9 @@ async def test_acknowledgement_under_a_narrow_filter_is_void_under_a_wider_one(
     cursor = format_cursor(Cursor(ours.epoch, seq), "narrow")
     taken = Taken(cursor, None, None, Standing(votes=True, members=[1, 2, 3]))
     positions.record_acknowledgement(2, 1, taken, "narrow")
-    assert positions.nodes_with_write(seq, positions.filter_generation, NO_GAPS) == {2}
+    assert positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == {2}
     positions.record_acknowledgement(2, 1, taken, "wide")
-    assert positions.nodes_with_write(seq, positions.filter_generation, NO_GAPS) == frozenset()
+    assert positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == frozenset()
 
 
 # This node's votes and acknowledgements
