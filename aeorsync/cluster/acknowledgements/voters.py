@@ -36,7 +36,7 @@ from aeorsync.storage.store.origin import CRASHED
 from aeorsync.wire.peers import Standing, Taken
 
 Nodes = frozenset[int]
-_NOBODY: Nodes = frozenset()
+_NO_NODES: Nodes = frozenset()
 
 _log = get_logger(__name__)
 
@@ -44,10 +44,10 @@ _log = get_logger(__name__)
 class QuorumExclusions(NamedTuple):
     """The nodes that are excluded from the quorum for a group of paths."""
 
-    absent: Nodes = _NOBODY  # nodes that cannot store the paths, and have no vote
+    absent: Nodes = _NO_NODES  # nodes that cannot store the paths, and have no vote
     # Nodes that may or may not store the paths. They are voters, but their acknowledgements do not
     # count.
-    unsure: Nodes = _NOBODY
+    unsure: Nodes = _NO_NODES
 
 
 NO_EXCLUSIONS = QuorumExclusions()
@@ -70,7 +70,7 @@ class Voters(msgspec.Struct, frozen=True):
     @property
     def here(self) -> Nodes:
         """This node, if its own copy counts as a vote."""
-        return _NOBODY if self.is_joining else frozenset((self.own,))
+        return _NO_NODES if self.is_joining else frozenset((self.own,))
 
     @property
     def unknown_path_exclusions(self) -> QuorumExclusions:
