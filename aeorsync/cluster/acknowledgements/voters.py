@@ -151,7 +151,7 @@ def filtered_nodes(
     return {node: both for node, both in filtered.items() if both}
 
 
-class Position(msgspec.Struct, frozen=True):
+class PeerPosition(msgspec.Struct, frozen=True):
     """One peer's acknowledged position in this node's feed."""
 
     run: int  # id of the peer's process run that reported the position
@@ -192,7 +192,7 @@ class Positions:
         self._repository = repository
         self._is_receiving = is_receiving
         self.filter_generation = 0  # how often the filters between this node and a peer have changed
-        self._known: dict[int, Position] = {}
+        self._known: dict[int, PeerPosition] = {}
         self._listening: Counter[int] = Counter()
 
     @contextmanager
@@ -219,7 +219,7 @@ class Positions:
             age = self.filter_generation = self.filter_generation + 1
         elif before is not None and before.run == run:
             seq = max(seq, before.seq)
-        self._known[node_id] = Position(
+        self._known[node_id] = PeerPosition(
             run=run,
             seq=seq,
             filters=filters,
@@ -242,7 +242,7 @@ class Positions:
         """Whether a peer acknowledged changes that this node lost by being restored."""
         return self._seq_from_cursor(taken.cursor, mark) is None
 
-    def for_node(self, node_id: int) -> Position | None:
+    def for_node(self, node_id: int) -> PeerPosition | None:
         """Return the position of a peer; None if it has not reported one."""
         return self._known.get(node_id)
 
@@ -263,7 +263,7 @@ class Positions:
         return frozenset().union(*(position.members for position in self._known.values()))
 
     def nodes_with_write(self, seq: int, age: int, exclusions: QuorumExclusions) -> Nodes:
-        """Return the peers that have the write with this number; see `Position.covers`."""
+        """Return the peers that have the write with this number; see `PeerPosition.covers`."""
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
         return frozenset(held - exclusions.absent - exclusions.unsure)
 

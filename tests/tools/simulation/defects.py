@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest.mock import patch
 
-from aeorsync.cluster.acknowledgements.voters import Position
+from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.holdings import Holdings
@@ -136,7 +136,7 @@ DEFECTS: dict[str, Defect] = {
     "thins out all but the latest": _patched(
         thinning, "removable_versions", lambda spans, *_: set(sorted(spans)[:-1])
     ),
-    "takes every node to hold everything": _patched(Position, "covers", lambda *_: True),
+    "takes every node to hold everything": _patched(PeerPosition, "covers", lambda *_: True),
     "votes though it was put back": lambda: patch(
         "tests.tools.simulation.nodes.note_copy", lambda _: None
     ),
