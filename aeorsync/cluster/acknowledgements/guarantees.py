@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.acknowledgements.voters import OwnVote, Positions, Voters, filtered_nodes
+from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, Writers
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
@@ -68,7 +68,7 @@ class ConsistencyGuarantees:
         """Start with no acknowledgements, and register the callbacks that links use for them."""
         own = context.node_id
         self.settings = terms
-        self.positions = Positions(context.repository, self._is_receiving)
+        self.positions = PeerPositions(context.repository, self._is_receiving)
         self.vote = OwnVote(
             context.repository, roster, self.positions, self._linked_peer_ids, self._wake_peer_connections
         )

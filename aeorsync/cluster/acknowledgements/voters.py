@@ -157,7 +157,7 @@ class PeerPosition(msgspec.Struct, frozen=True):
     run: int  # id of the peer's process run that reported the position
     seq: int  # the peer has all writes up to this change
     filters: Filters  # the peer's filters
-    filter_generation: int  # `Positions.filter_generation` when those filters took effect
+    filter_generation: int  # `PeerPositions.filter_generation` when those filters took effect
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
@@ -167,13 +167,13 @@ class PeerPosition(msgspec.Struct, frozen=True):
     def covers(self, seq: int, age: int) -> bool:
         """Return whether the peer has the write with this sequence number.
 
-        ``age`` is the value of `Positions.filter_generation` when the voters of the write were determined. A
+        ``age`` is the value of `PeerPositions.filter_generation` when the voters of the write were determined. A
         peer whose filters have changed since then does not count.
         """
         return self.votes and seq <= self.seq and self.filter_generation <= age
 
 
-class Positions:
+class PeerPositions:
     """The positions of all peers. The event loop changes them; any thread may read them.
 
     An acknowledgement is a *position* in the feed. A peer that has received everything up to that
@@ -292,7 +292,7 @@ class OwnVote:
     voters are left, it votes after a complete pull from all other members.
 
     The same applies to a node that may have been restored from an older copy, and may have lost
-    writes that it acknowledged (`storage.store.origin`, `Positions.acknowledges_lost_changes`). A node that crashed
+    writes that it acknowledged (`storage.store.origin`, `PeerPositions.acknowledges_lost_changes`). A node that crashed
     cannot be distinguished from a copy of a running machine. But if it cannot reach any voter,
     most likely all nodes lost power. It is then enough that this node and the nodes that it has
     pulled from completely form a majority.
@@ -302,7 +302,7 @@ class OwnVote:
         self,
         repository: Repository,
         roster: Roster,
-        positions: Positions,
+        positions: PeerPositions,
         linked: Callable[[], Container[int]],
         notify_peers: Callable[[], None],
     ) -> None:

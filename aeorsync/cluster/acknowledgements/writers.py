@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from functools import reduce
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.voters import Nodes, Positions, QuorumExclusions, Voters
+from aeorsync.cluster.acknowledgements.voters import Nodes, PeerPositions, QuorumExclusions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.consistency import Level, count_needed, is_enough, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
@@ -42,7 +42,7 @@ class WaitingWriter:
     ) -> None:
         self.path = path  # None if only the request body identifies the paths
         self.has_edited = False
-        self.filter_generation = age  # `Positions.filter_generation` when the voters were determined
+        self.filter_generation = age  # `PeerPositions.filter_generation` when the voters were determined
         # The required consistency level; the policies of the changed paths may raise it.
         self.level = level
         self._level_at = level_at
@@ -77,7 +77,7 @@ class Writers:
 
     def __init__(
         self,
-        positions: Positions,
+        positions: PeerPositions,
         voters: Voters,
         count: Callable[[], Awaitable[Voters]],
         wake: Callable[[], None],
