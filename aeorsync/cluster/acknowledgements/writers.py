@@ -25,7 +25,7 @@ LevelAt = Callable[[bytes], Level]
 """Returns the configured consistency level for the path with a tree key."""
 MAX_WAITING: Final = 4096
 """Maximum number of requests that may wait for other nodes at a time."""
-_MAX_GAPS: Final = 1000
+_MAX_EXCLUSION_GROUPS: Final = 1000
 """Maximum number of path groups per request; beyond it, the paths count as unknown."""
 
 
@@ -61,7 +61,7 @@ class WaitingWriter:
         self._writers.require_quorum(self.level, exclusions)
         self.exclusions |= exclusions
         self.has_edited |= bool(keys)
-        if len(self.exclusions) > _MAX_GAPS:
+        if len(self.exclusions) > _MAX_EXCLUSION_GROUPS:
             self.exclusions = {voters.unknown_path_exclusions}
 
     def note(self, seq: int) -> None:
