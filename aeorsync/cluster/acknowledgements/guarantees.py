@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
-from aeorsync.cluster.acknowledgements.writers import WaitingWriter, Writers
+from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
@@ -72,7 +72,7 @@ class ConsistencyGuarantees:
         self.vote = OwnVote(
             context.repository, roster, self.positions, self._linked_peer_ids, self._wake_peer_connections
         )
-        self.writers = Writers(
+        self.writers = WaitingWriters(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake_event_streams
         )
         self._repository = context.repository
@@ -122,7 +122,7 @@ class ConsistencyGuarantees:
         ``level`` is None if the client specified none. Folder policies and node settings then
         apply to files. Changes to cluster records do not wait, because an administrator changes
         them to recover a cluster that has lost its majority. ``path`` is None if only the request
-        body identifies the affected paths. Raises the same errors as `Writers.begin`.
+        body identifies the affected paths. Raises the same errors as `WaitingWriters.begin`.
         """
         if level is not None:
             if level == "eventual":

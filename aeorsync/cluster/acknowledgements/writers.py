@@ -34,7 +34,7 @@ class WaitingWriter:
 
     def __init__(
         self,
-        writers: "Writers",
+        writers: "WaitingWriters",
         age: int,
         level: Level,
         path: TreePath | None,
@@ -69,7 +69,7 @@ class WaitingWriter:
         self.seq = max(self.seq, seq)
 
 
-class Writers:
+class WaitingWriters:
     """All requests that wait for other nodes.
 
     Belongs to the event loop, except for `require_quorum`.
