@@ -109,7 +109,10 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
 
 
 def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
-    if id(endpoint) not in _ANY_PROCESS_ENDPOINTS or node.member.guarantees.requires_acknowledgements():
+    if (
+        id(endpoint) not in _ANY_PROCESS_ENDPOINTS
+        or node.member.guarantees.requires_acknowledgements()
+    ):
         return True
     if any(name in _LEADER_ONLY_HEADERS for name, _ in scope["headers"]):
         return True

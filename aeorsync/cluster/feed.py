@@ -1,7 +1,7 @@
 """Reports this node's changes to a reader: first a listing of all entries, then the feed.
 
-A reader is a peer that pulls or is pushed to, or a client that follows the changes. `iter_changes` yields
-the reader's entries, each with the cursor from which the reader can resume. For a peer,
+A reader is a peer that pulls or is pushed to, or a client that follows the changes. `iter_changes`
+yields the reader's entries, each with the cursor from which the reader can resume. For a peer,
 `read_page` collects them up to `PAGE_ITEMS` or `PAGE_BYTES`.
 
 All rows of the feed about one path, between two positions, form a *span*. An exact reader is known
@@ -79,7 +79,9 @@ class ReaderFilter(msgspec.Struct, frozen=True):
 
     def hides_path(self, key: bytes) -> bool:
         """Return whether the filters of this node hide a path from the reader."""
-        return not (self.peer_scope.is_everything or key_matches_filter(self.peer_scope.filter, key))
+        return not (
+            self.peer_scope.is_everything or key_matches_filter(self.peer_scope.filter, key)
+        )
 
     def key_prefixes(self) -> list[bytes]:
         """Return the key prefixes to list, in tree order; none is a prefix of another."""
@@ -97,7 +99,11 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         if is_system_key(key) and not self.shows_system:
             return False
         may_read = self.access.is_unrestricted or self.access.may(from_key(key), Op.READ)
-        return may_read and key_matches_filter(self.wanted, key) and key_matches_filter(self.peer_scope.filter, key)
+        return (
+            may_read
+            and key_matches_filter(self.wanted, key)
+            and key_matches_filter(self.peer_scope.filter, key)
+        )
 
     def names_hidden_path(self, step: "FeedStep") -> bool:
         """Return whether a step is a move record whose source or destination is filtered out."""
@@ -169,7 +175,9 @@ class FeedStep(msgspec.Struct, frozen=True, dict=True):
     # The present entry, in the feed; None also if it was deleted and its tombstone has been
     # dropped.
     current_entry: Entry | None = None
-    has_hidden_changes: bool = False  # whether the filters of this node have hidden any change so far
+    has_hidden_changes: bool = (
+        False  # whether the filters of this node have hidden any change so far
+    )
 
     @cached_property
     def entry(self) -> Entry | None:
@@ -217,7 +225,9 @@ def iter_changes(
     return filterfalse(reader_filter.names_hidden_path, steps)
 
 
-def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[FeedStep]:
+def _iter_listing_steps(
+    view: View, cursor: Cursor, reader_filter: ReaderFilter
+) -> Iterator[FeedStep]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
         if phase < cursor.phase or (
@@ -273,7 +283,9 @@ def _read_feed(
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
         here = msgspec.structs.replace(cursor, seq=reached)
-        yield FeedStep(here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back)
+        yield FeedStep(
+            here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back
+        )
     yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 
 
@@ -286,10 +298,13 @@ def batch_senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
     return () if batch.lagged or 0 in found else tuple(sorted(found - {reader_id}))
 
 
-def has_relevant_changes(batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL) -> bool:
+def has_relevant_changes(
+    batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL
+) -> bool:
     """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(
-        (change.via != reader_id or not reader_id) and key_matches_filter(peer_scope.filter, change.key)
+        (change.via != reader_id or not reader_id)
+        and key_matches_filter(peer_scope.filter, change.key)
         for committed in batch.events
         for change in committed.changes
     )
@@ -305,7 +320,9 @@ class FeedPage(msgspec.Struct, frozen=True):
     # The first files (about `INLINE_FILE_LIMIT`) that were written on this node since the reader's
     # cursor. They are sent inline, because the reader is unlikely to have them.
     inline_candidates: list[Content] = []
-    has_hidden_changes: bool = False  # whether the filters of this node hid any change from the reader
+    has_hidden_changes: bool = (
+        False  # whether the filters of this node hid any change from the reader
+    )
 
 
 def read_page(

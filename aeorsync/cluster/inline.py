@@ -41,7 +41,9 @@ NO_INLINE: Final = InlineFiles()
 
 def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
     """Return the CHUNK frames of the files that are small enough. Blocking."""
-    names = [content.refs[:HASH_SIZE] for content in contents if is_small_enough_to_inline(content)]
+    names = [
+        content.refs[:HASH_SIZE] for content in contents if is_small_enough_to_inline(content)
+    ]
     return [
         framing.encode_chunk(chunk.id, framing.Codec(chunk.codec), chunk.size, chunk.data)
         for chunk in (repository.stored_chunks(list(dict.fromkeys(names))) if names else ())
@@ -71,7 +73,9 @@ def store_inline(
         return NO_INLINE
     try:
         lacking, are_pieces = repository.touch(list(contents))
-        received = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
+        received = (
+            {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
+        )
         stored = [StoredChunk(*chunk) for chunk in received.values()]
         plain = dict(zip(received, repository.receive(stored), strict=True))
     except (CorruptError, FullError):
@@ -83,7 +87,9 @@ def store_inline(
             content in held or _is_verified(repository, content, plain) for content in contents
         )
     )
-    return InlineFiles(len(received), sum(len(chunk.stored) for chunk in received.values()), is_all)
+    return InlineFiles(
+        len(received), sum(len(chunk.stored) for chunk in received.values()), is_all
+    )
 
 
 def _is_verified(

@@ -22,7 +22,11 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, ConsistencyGuarantees
+from aeorsync.cluster.acknowledgements.guarantees import (
+    EVENTUAL,
+    ConsistencyGuarantees,
+    ConsistencySettings,
+)
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
@@ -148,7 +152,9 @@ class Member:
         def links() -> Mapping[int, Link]:
             return self.links.all
 
-        self.guarantees = ConsistencyGuarantees(self._context, self.roster, links, self.roles, terms)
+        self.guarantees = ConsistencyGuarantees(
+            self._context, self.roster, links, self.roles, terms
+        )
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
         self.holdings = Holdings(repository, links, wall)
@@ -156,7 +162,9 @@ class Member:
         whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTreeFetcher(repository, whole)
-        self.leaving = Departure(self._context, self.holdings, self.guarantees, self.snapshot_trees)
+        self.leaving = Departure(
+            self._context, self.holdings, self.guarantees, self.snapshot_trees
+        )
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
@@ -294,7 +302,9 @@ class Member:
                 await remote.close()
         return await self.change_peer(node_id, terms)
 
-    async def admit_and_connect(self, address: str, terms: PeerSettings, node_id: int | None) -> PeerState:
+    async def admit_and_connect(
+        self, address: str, terms: PeerSettings, node_id: int | None
+    ) -> PeerState:
         """Link to a node that joined through this node, or through which this node joined."""
         if node_id is not None:
             await self.roster.admit(node_id)

@@ -149,7 +149,10 @@ async def run_push(
     if reply is None:
         return push.report
     return msgspec.structs.replace(
-        push.report, peer_pulls=reply.linked, peer_accepts=reply.takes, acknowledgement=push.peer_acknowledgement(reply)
+        push.report,
+        peer_pulls=reply.linked,
+        peer_accepts=reply.takes,
+        acknowledgement=push.peer_acknowledgement(reply),
     )
 
 
@@ -260,7 +263,12 @@ class _PushCycle:
                 "it; the push will be retried"
             )
             raise UnavailableError(text)
-        self.cursor, self._receipt, self._peer_filters, self._records_position = None, None, None, True
+        self.cursor, self._receipt, self._peer_filters, self._records_position = (
+            None,
+            None,
+            None,
+            True,
+        )
         self.report = PushReport()
         return True
 

@@ -141,7 +141,9 @@ class _Repair:
             if is_whole or self._exceeds_limit():
                 return self.report
             if passes == MAX_DESCENTS:
-                self.report.pulled = self.report.pulled.with_problem(Problem("/", _TREE_UNAVAILABLE_MESSAGE))
+                self.report.pulled = self.report.pulled.with_problem(
+                    Problem("/", _TREE_UNAVAILABLE_MESSAGE)
+                )
                 return self.report
             await asyncio.sleep(_RETRY_PAUSE_S * passes)
 
@@ -278,7 +280,9 @@ async def run_first_cycle(context: PeerContext) -> Report:
         return await run_cycle(context)
     # Rejected entries also appear in the listing, and may be available by then.
     before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, awaited=0)
-    return await run_cycle(msgspec.structs.replace(context, held=repair.merged_roots), before=before)
+    return await run_cycle(
+        msgspec.structs.replace(context, held=repair.merged_roots), before=before
+    )
 
 
 def _count_entries(repository: Repository) -> int:

@@ -85,7 +85,9 @@ class ContentFetcher:
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
                 made_no_progress = bool(lost) and len(left) == len(lost)
-                pause = min(pause * 2, MAX_RESTORE_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
+                pause = (
+                    min(pause * 2, MAX_RESTORE_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
+                )
                 await asyncio.sleep(pause)
         finally:
             with suppress(asyncio.CancelledError):
@@ -147,7 +149,9 @@ class ContentFetcher:
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
         has_space = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
-        unrequested = await self._find_unrequested_chunks([*names, *ahead[:_PREFETCH_WINDOW]] if has_space else names)
+        unrequested = await self._find_unrequested_chunks(
+            [*names, *ahead[:_PREFETCH_WINDOW]] if has_space else names
+        )
         is_begun = not any(name in names for name in unrequested)
         if not is_begun:
             self._start_chunk_fetch(unrequested)
@@ -175,7 +179,9 @@ class ContentFetcher:
                 return
             if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
-            self._start_chunk_fetch(await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2]))
+            self._start_chunk_fetch(
+                await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2])
+            )
 
     async def _find_unrequested_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         """Return the chunks that are missing locally and have not been requested yet.
@@ -200,7 +206,9 @@ class ContentFetcher:
             waiting = {name: loop.create_future() for name in unrequested}
             self._in_flight.update(waiting)
             self._start_task(
-                self._fetch_from_peers(waiting, {name for name, stays in unrequested.items() if stays})
+                self._fetch_from_peers(
+                    waiting, {name for name, stays in unrequested.items() if stays}
+                )
             )
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
@@ -237,7 +245,9 @@ class ContentFetcher:
         finally:
             for task in requests:
                 task.cancel()
-            self._finish_pending_chunks([*waiting], waiting, came=False)  # they may be requested again
+            self._finish_pending_chunks(
+                [*waiting], waiting, came=False
+            )  # they may be requested again
 
     async def _fetch_from(
         self, remote: PeerClient, waiting: _PendingChunks, kept: Collection[bytes]
@@ -269,7 +279,9 @@ class ContentFetcher:
                 valid.append(chunk.id)
         return valid
 
-    def _finish_pending_chunks(self, names: Iterable[bytes], waiting: _PendingChunks, *, came: bool = True) -> None:
+    def _finish_pending_chunks(
+        self, names: Iterable[bytes], waiting: _PendingChunks, *, came: bool = True
+    ) -> None:
         for name in names:
             future = waiting.pop(name, None)
             if future is not None:

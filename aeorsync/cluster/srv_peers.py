@@ -66,7 +66,9 @@ class SrvPeerDiscovery:
         while self._service is not None and self.state is not None:
             self.state = state = await self._discover(self._service, self.state)
             if state.read_at is None:
-                await asyncio.sleep(min(FIRST_LOOKUP_RETRY_S, self._interval_s or FIRST_LOOKUP_RETRY_S))
+                await asyncio.sleep(
+                    min(FIRST_LOOKUP_RETRY_S, self._interval_s or FIRST_LOOKUP_RETRY_S)
+                )
             elif self._interval_s:
                 await asyncio.sleep(self._interval_s)
             else:

@@ -52,7 +52,9 @@ async def _read_response(remote: PeerClient, request: Request) -> Answer:
     body = bytearray()
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as response:
-        fields = {name: response.headers[name] for name in _COPIED_HEADERS if name in response.headers}
+        fields = {
+            name: response.headers[name] for name in _COPIED_HEADERS if name in response.headers
+        }
         digest = response.headers.get(REQUEST_DIGEST_HEADER, "")
         async for piece in response.pieces:
             body += piece

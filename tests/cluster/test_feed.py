@@ -8,7 +8,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import PathChangeSpan, ReaderFilter, deleted_kinds, group_spans, read_page
+from aeorsync.cluster.feed import (
+    PathChangeSpan,
+    ReaderFilter,
+    deleted_kinds,
+    group_spans,
+    read_page,
+)
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind
@@ -67,7 +73,11 @@ def test_spans_cover_every_row_and_are_ordered_by_their_first_row(
     assert [span.first_seq for span in found] == sorted(span.first_seq for span in found)
     for span in found:
         own = [row for row in rows if row.key == span.key]
-        assert (span.first_seq, span.previous_kind, span.via) == (own[0].seq, own[0].was, own[-1].via)
+        assert (span.first_seq, span.previous_kind, span.via) == (
+            own[0].seq,
+            own[0].was,
+            own[-1].via,
+        )
         assert span.kinds == {kind for row in own for kind in (row.was, row.now)} - {0}
 
 

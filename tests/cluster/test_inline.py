@@ -5,7 +5,12 @@ from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.inline import INLINE_FILE_LIMIT, MAX_INLINE_BYTES, inline_frames, store_inline
+from aeorsync.cluster.inline import (
+    INLINE_FILE_LIMIT,
+    MAX_INLINE_BYTES,
+    inline_frames,
+    store_inline,
+)
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository

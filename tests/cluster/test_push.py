@@ -156,14 +156,19 @@ def test_filters_of_both_nodes_apply_and_widening_them_pushes_the_rest(
     assert list(files(theirs)) == ["/a/x", "/a/y", "/b/x"]
 
 
-@pytest.mark.parametrize("stance", [PushPolicy(accepts_changes=False), PushPolicy(pulls_from_peer=True)])
+@pytest.mark.parametrize(
+    "stance", [PushPolicy(accepts_changes=False), PushPolicy(pulls_from_peer=True)]
+)
 def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer, stance: PushPolicy
 ) -> None:
     put(ours, "/a", b"one")
     peer.stance = stance
     outcome = pushed(ours, peer)
-    assert (outcome.peer_accepts, outcome.peer_pulls) == (stance.accepts_changes, stance.pulls_from_peer)
+    assert (outcome.peer_accepts, outcome.peer_pulls) == (
+        stance.accepts_changes,
+        stance.pulls_from_peer,
+    )
     assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()

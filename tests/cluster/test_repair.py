@@ -165,7 +165,7 @@ def test_first_cycle_compares_similar_trees_and_lists_dissimilar_ones(
     is_compared: bool,
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.repair._SMALL_LISTING", 100)
-    monkeypatch.setattr("aeorsync.cluster.repair.BATCH", 4)
+    monkeypatch.setattr("aeorsync.cluster.repair.NODES_PER_REQUEST", 4)
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"")}
     put_many(theirs, [f"/both/{number}" for number in range(150)])
     pull(ours, theirs)

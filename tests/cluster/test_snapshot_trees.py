@@ -76,7 +76,9 @@ def is_whole(repository: Repository, root: bytes) -> bool:
 
 def completes(ours: Repository, *peers: FakePeer) -> bool:
     remotes = [peer.remote(f"http://peer{number}") for number, peer in enumerate(peers)]
-    return run(SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).fetch_incomplete_trees())
+    return run(
+        SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).fetch_incomplete_trees()
+    )
 
 
 def cut_off(peer: FakePeer, answers: int) -> FakePeer:

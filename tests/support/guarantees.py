@@ -2,7 +2,11 @@
 
 from collections.abc import Mapping
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, ConsistencyGuarantees
+from aeorsync.cluster.acknowledgements.guarantees import (
+    EVENTUAL,
+    ConsistencyGuarantees,
+    ConsistencySettings,
+)
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster

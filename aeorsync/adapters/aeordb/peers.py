@@ -49,7 +49,14 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
-from aeorsync.cluster.feed import ReaderFilter, FeedStep, is_caught_up, can_resume_from, initial_cursor, iter_changes
+from aeorsync.cluster.feed import (
+    FeedStep,
+    ReaderFilter,
+    can_resume_from,
+    initial_cursor,
+    is_caught_up,
+    iter_changes,
+)
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS

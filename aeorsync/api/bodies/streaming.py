@@ -250,7 +250,9 @@ class BlockingFileReader:
         return self._run_on_loop(self._node.member.content_fetcher.fetch_chunks(chunks))
 
     def _fetch_lost(self, lost: LostChunkError) -> bool:
-        return self._run_on_loop(self._node.member.content_fetcher.fetch_chunks(lost.chunks, lost.ahead))
+        return self._run_on_loop(
+            self._node.member.content_fetcher.fetch_chunks(lost.chunks, lost.ahead)
+        )
 
     def _run_on_loop(self, fetching: Coroutine[Any, Any, bool]) -> bool:
         future = asyncio.run_coroutine_threadsafe(fetching, self._loop)

@@ -36,16 +36,16 @@ from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.feed import (
-    ReaderFilter,
     FeedStep,
+    ReaderFilter,
+    can_resume_from,
     chunks_in_scope,
     deleted_kinds,
     entry_frames,
-    is_caught_up,
-    can_resume_from,
-    read_page,
     initial_cursor,
+    is_caught_up,
     iter_changes,
+    read_page,
 )
 from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
@@ -328,7 +328,9 @@ def _find_page_start(
     position = None if since is None else _parse_position(repository, since, positions)
     if position is not None and can_resume_from(position.cursor, head, repository):
         return _PageStart(position, full=position.cursor.phase != 0)
-    return _PageStart(FeedPosition(initial_cursor(repository, head), exact=True), full=True, begins=True)
+    return _PageStart(
+        FeedPosition(initial_cursor(repository, head), exact=True), full=True, begins=True
+    )
 
 
 def _parse_position(
@@ -361,7 +363,10 @@ def _page(
     *,
     is_peer: bool,
 ) -> tuple[bytes, set[bytes]]:
-    repository, positions = node.repository, FeedPositions(node.seal_secret, reader_filter.effective_access)
+    repository, positions = (
+        node.repository,
+        FeedPositions(node.seal_secret, reader_filter.effective_access),
+    )
     with repository.view() as view:
         head = view.head
         base = _find_page_start(repository, head, since, positions)
@@ -397,7 +402,9 @@ def _page(
 
 def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:
     """Return a digest of the conflict policies of the folders visible to the reader."""
-    return node.repository.policies.table.conflict_fingerprint(reader_filter.effective_access.may_list)
+    return node.repository.policies.table.conflict_fingerprint(
+        reader_filter.effective_access.may_list
+    )
 
 
 # One page of JSON

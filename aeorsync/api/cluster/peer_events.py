@@ -25,7 +25,7 @@ from aeorsync.api.web.sse import (
     keepalive_interval,
     reserve_stream,
 )
-from aeorsync.cluster.feed import has_relevant_changes, batch_senders
+from aeorsync.cluster.feed import batch_senders, has_relevant_changes
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import HelloEvent, RootChangedEvent
 
@@ -81,7 +81,10 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
         relayed: set[int] = set()
         while (wakeup := await watch.next_wakeup()) is not None:
             before, given = given, scope_of_caller(call)
-            asked, is_new = writers.position_requests, writers.position_requests != asked or given != before
+            asked, is_new = (
+                writers.position_requests,
+                writers.position_requests != asked or given != before,
+            )
             via: tuple[int, ...] = ()
             if not is_new and has_relevant_changes(wakeup.batch, asker, given):
                 via = batch_senders(wakeup.batch, asker)

@@ -70,7 +70,11 @@ class ConsistencyGuarantees:
         self.settings = terms
         self.positions = PeerPositions(context.repository, self._is_receiving)
         self.vote = OwnVote(
-            context.repository, roster, self.positions, self._linked_peer_ids, self._wake_peer_connections
+            context.repository,
+            roster,
+            self.positions,
+            self._linked_peer_ids,
+            self._wake_peer_connections,
         )
         self.writers = WaitingWriters(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake_event_streams

@@ -75,7 +75,9 @@ class Voters(msgspec.Struct, frozen=True):
     @property
     def unknown_path_exclusions(self) -> QuorumExclusions:
         """The exclusions to use when the paths are unknown."""
-        return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_EXCLUSIONS
+        return (
+            QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_EXCLUSIONS
+        )
 
     def exclusions_for_keys(self, keys: Iterable[bytes]) -> set[QuorumExclusions]:
         """Return the distinct exclusions for the paths with these tree keys."""
@@ -85,12 +87,18 @@ class Voters(msgspec.Struct, frozen=True):
         found = {exclusion for _, exclusion in known} or {self.unknown_path_exclusions}
         return found.union(*(self._content_exclusions(key, exclusion) for key, exclusion in known))
 
-    def _content_exclusions(self, key: bytes, exclusion: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
+    def _content_exclusions(
+        self, key: bytes, exclusion: QuorumExclusions
+    ) -> tuple[QuorumExclusions, ...]:
         """Return the exclusions for the content of a path, if not all nodes store it."""
         holders = None if self.placement is None else self.placement.holders(from_key(key))
         if holders is None:
             return ()
-        return (QuorumExclusions(exclusion.absent | self.members.difference(holders), exclusion.unsure),)
+        return (
+            QuorumExclusions(
+                exclusion.absent | self.members.difference(holders), exclusion.unsure
+            ),
+        )
 
     def exclusions_for_retry(self, path: TreePath | None, level: Level) -> set[QuorumExclusions]:
         """Return the content exclusions for a retried write at a path; None means any path."""
@@ -167,8 +175,8 @@ class PeerPosition(msgspec.Struct, frozen=True):
     def covers(self, seq: int, age: int) -> bool:
         """Return whether the peer has the write with this sequence number.
 
-        ``age`` is the value of `PeerPositions.filter_generation` when the voters of the write were determined. A
-        peer whose filters have changed since then does not count.
+        ``age`` is the value of `PeerPositions.filter_generation` when the voters of the write were
+        determined. A peer whose filters have changed since then does not count.
         """
         return self.votes and seq <= self.seq and self.filter_generation <= age
 
@@ -191,7 +199,9 @@ class PeerPositions:
         """``is_receiving`` returns whether a peer receives changes, given whether it listens."""
         self._repository = repository
         self._is_receiving = is_receiving
-        self.filter_generation = 0  # how often the filters between this node and a peer have changed
+        self.filter_generation = (
+            0  # how often the filters between this node and a peer have changed
+        )
         self._known: dict[int, PeerPosition] = {}
         self._listening: Counter[int] = Counter()
 
@@ -292,10 +302,11 @@ class OwnVote:
     voters are left, it votes after a complete pull from all other members.
 
     The same applies to a node that may have been restored from an older copy, and may have lost
-    writes that it acknowledged (`storage.store.origin`, `PeerPositions.acknowledges_lost_changes`). A node that crashed
-    cannot be distinguished from a copy of a running machine. But if it cannot reach any voter,
-    most likely all nodes lost power. It is then enough that this node and the nodes that it has
-    pulled from completely form a majority.
+    writes that it acknowledged (`storage.store.origin`,
+    `PeerPositions.acknowledges_lost_changes`). A node that crashed cannot be distinguished from a
+    copy of a running machine. But if it cannot reach any voter, most likely all nodes lost power.
+    It is then enough that this node and the nodes that it has pulled from completely form a
+    majority.
     """
 
     def __init__(
@@ -376,7 +387,9 @@ class OwnVote:
         async with self._lock:
             others = await self._pullable_members()
             positions = {node: self._positions.for_node(node) for node in others}
-            joining = {node for node, one in positions.items() if one is not None and not one.votes}
+            joining = {
+                node for node, one in positions.items() if one is not None and not one.votes
+            }
             proven = self._pulled_from & self._positions.voting_nodes() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
             # If all voters were removed, no majority can hold any other writes.

@@ -42,12 +42,16 @@ class WaitingWriter:
     ) -> None:
         self.path = path  # None if only the request body identifies the paths
         self.has_edited = False
-        self.filter_generation = age  # `PeerPositions.filter_generation` when the voters were determined
+        self.filter_generation = (
+            age  # `PeerPositions.filter_generation` when the voters were determined
+        )
         # The required consistency level; the policies of the changed paths may raise it.
         self.level = level
         self._level_at = level_at
         self.seq = 0  # the last change of its commits; 0 while it has made none
-        self.exclusions: set[QuorumExclusions] = set()  # which nodes cannot hold the paths it changed
+        self.exclusions: set[QuorumExclusions] = (
+            set()
+        )  # which nodes cannot hold the paths it changed
         self.released: asyncio.Future[None] | None = None
         self._writers = writers
 
@@ -122,7 +126,8 @@ class WaitingWriters:
         if not is_done:
             is_known = path is not None or not self.voters.filtered
             self.require_quorum(
-                level, self.voters.exclusions_for_keys([to_key(path or ROOT)]) if is_known else set()
+                level,
+                self.voters.exclusions_for_keys([to_key(path or ROOT)]) if is_known else set(),
             )
         writer = WaitingWriter(self, age, level, path, level_at)
         self._waiting[writer] = None
@@ -196,7 +201,11 @@ class WaitingWriters:
         self.voters = await self._count_voters()
         for writer in self.waiting:
             future = writer.released
-            if future is not None and not future.done() and self._has_enough_acknowledgements(writer):
+            if (
+                future is not None
+                and not future.done()
+                and self._has_enough_acknowledgements(writer)
+            ):
                 future.set_result(None)
 
     def _has_enough_acknowledgements(self, writer: WaitingWriter) -> bool:
@@ -204,7 +213,8 @@ class WaitingWriters:
         return all(
             is_enough(
                 writer.level,
-                self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion) | voters.here,
+                self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
+                | voters.here,
                 voters.members - exclusion.absent,
                 voters.own,
             )
@@ -213,13 +223,16 @@ class WaitingWriters:
 
     def _holders(self, writer: WaitingWriter) -> Nodes:
         """Return the voters that hold all that a request wrote."""
-        held = [self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion) for exclusion in writer.exclusions]
+        held = [
+            self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
+            for exclusion in writer.exclusions
+        ]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
         holders, voters = self._holders(writer), self.voters.members
         error = UnconfirmedError(
-            f"written, but after {timeout_s:g} s only {len(holders)} of {_nodes(len(voters))} "
+            f"written, but after {timeout_s:g} s only {len(holders)} of {_format_node_count(len(voters))} "
             f"hold it, not {_format_level(writer.level)}; the write is kept and replicates "
             "automatically: repeat the request to wait for the other nodes"
         )
@@ -231,7 +244,7 @@ class WaitingWriters:
         return error
 
 
-def _nodes(count: int) -> str:
+def _format_node_count(count: int) -> str:
     return "1 node" if count == 1 else f"{count} nodes"
 
 
@@ -248,4 +261,4 @@ def _format_level(level: Level) -> str:
 def _format_needed_nodes(level: Level, voters: int) -> str:
     if isinstance(level, int):
         return _format_other_nodes(level)
-    return f"{count_needed(level, voters)} of {_nodes(voters)}"
+    return f"{count_needed(level, voters)} of {_format_node_count(voters)}"

@@ -198,8 +198,13 @@ class PushLoop:
         else:
             self._record_result(peer, pushed, is_whole=ahead is None)
             try:
-                if pushed.acknowledgement is not None and self._context.record_acknowledgement is not None:
-                    await self._context.record_acknowledgement(peer.link.peer_id, pushed.acknowledgement)
+                if (
+                    pushed.acknowledgement is not None
+                    and self._context.record_acknowledgement is not None
+                ):
+                    await self._context.record_acknowledgement(
+                        peer.link.peer_id, pushed.acknowledgement
+                    )
             finally:
                 waiters.set_result(pushed)
 

@@ -314,7 +314,9 @@ class Departure:
     async def _acknowledged_by(self, seq: int) -> Nodes:
         """Return the peers that have acknowledged all changes up to ``seq``."""
         positions, voters = self._guarantees.positions, await self._guarantees.voters()
-        return positions.nodes_with_write(seq, positions.filter_generation, voters.unknown_path_exclusions)
+        return positions.nodes_with_write(
+            seq, positions.filter_generation, voters.unknown_path_exclusions
+        )
 
     def _snapshot_roots(self) -> list[str]:
         """Return the roots of all trees of snapshots and forks that this node has. Blocking."""

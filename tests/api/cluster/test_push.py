@@ -158,7 +158,11 @@ def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
 
 @pytest.mark.parametrize(
     "stance",
-    [PushPolicy(accepts_changes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
+    [
+        PushPolicy(accepts_changes=False),
+        PushPolicy(sync_paths=("/only/**",)),
+        PushPolicy(excludes=("/a",)),
+    ],
 )
 def test_entries_excluded_by_the_push_policy_are_skipped(
     node: Browser, stance: PushPolicy

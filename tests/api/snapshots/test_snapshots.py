@@ -66,7 +66,9 @@ def test_restore_fetches_missing_content_from_peers(
     async def bring(_: object) -> None:
         repository.receive(kept)
 
-    monkeypatch.setattr(call.here.node.member.snapshot_trees, "fetch_contents", bring, raising=False)
+    monkeypatch.setattr(
+        call.here.node.member.snapshot_trees, "fetch_contents", bring, raising=False
+    )
     assert restore() == 200
     assert call.read("/d/a.txt") == b"first"
 

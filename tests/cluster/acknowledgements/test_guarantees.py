@@ -59,7 +59,9 @@ class Cluster:
         seq = self.repository.head.seq if seq is None else seq
         cursor = format_cursor(Cursor(epoch or self.repository.epoch, seq))
         standing = Standing(votes, sorted({*self.members, *members}))
-        await self.guarantees.record_acknowledgement(node, Taken(cursor, paths, None, standing), run_id)
+        await self.guarantees.record_acknowledgement(
+            node, Taken(cursor, paths, None, standing), run_id
+        )
 
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
         """Write a file at the given consistency level and return the change's seq."""
@@ -248,7 +250,9 @@ async def test_acknowledgement_under_a_narrow_filter_is_void_under_a_wider_one(
     positions.record_acknowledgement(2, 1, taken, "narrow")
     assert positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == {2}
     positions.record_acknowledgement(2, 1, taken, "wide")
-    assert positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == frozenset()
+    assert (
+        positions.nodes_with_write(seq, positions.filter_generation, NO_EXCLUSIONS) == frozenset()
+    )
 
 
 # This node's votes and acknowledgements

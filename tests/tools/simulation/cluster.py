@@ -60,7 +60,9 @@ class Wire:
         held: tuple[bytes, bytes] | None = None,
     ) -> DiffPage:
         wanted = Filter.parse(paths, excludes)
-        sieve = ReaderFilter(wanted, shows_system=True, reader_id=asker or 0, includes_tombstones=True)
+        sieve = ReaderFilter(
+            wanted, shows_system=True, reader_id=asker or 0, includes_tombstones=True
+        )
         place = None if cursor is None else parse_cursor(cursor)
         roots = None if held is None else (held[0].hex(), held[1].hex())
         wishes = diff.DiffOptions(knows=bool(knowledge))
