@@ -27,6 +27,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencyGuarantees,
     ConsistencySettings,
 )
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
@@ -59,7 +60,6 @@ from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer

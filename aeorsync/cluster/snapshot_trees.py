@@ -14,8 +14,8 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.feed import contents_of
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.tree.diff import Descent
 from aeorsync.core.tree.nodes import EMPTY

@@ -7,8 +7,8 @@ from itertools import count
 import pytest
 
 from aeorsync.cluster import snapshot_trees
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import join
 from aeorsync.core.tree.nodes import Node, encode_node

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster import source as source_module
-from aeorsync.cluster.source import ContentFetcher
+from aeorsync.cluster import content_fetcher as source_module
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.content.files import LostChunkError

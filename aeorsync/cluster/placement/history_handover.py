@@ -12,10 +12,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings, find_contents
 from aeorsync.cluster.placement.survey import SurplusFile, past_files
 from aeorsync.cluster.pull.fetch import batches
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content

@@ -18,10 +18,10 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
 from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
 from aeorsync.cluster.pull.fetch import group_by_size
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.versions import Content

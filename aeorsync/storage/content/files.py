@@ -348,9 +348,9 @@ class LostChunks:
     """Tracks lost chunks. Blocking and thread-safe.
 
     A reader that finds a damaged chunk quarantines it (`Store.quarantine`), which writes a local
-    record with its id. `cluster.source` fetches the chunk from a peer, immediately or after a
-    restart, and the record is then removed. If no peer can supply a chunk for `KEEP_MS`, it is
-    also dropped from the list, because most likely no file needs it.
+    record with its id. `cluster.content_fetcher` fetches the chunk from a peer, immediately or
+    after a restart, and the record is then removed. If no peer can supply a chunk for `KEEP_MS`,
+    it is also dropped from the list, because most likely no file needs it.
     """
 
     def __init__(self, store: Store, proven: ProvenTime) -> None:

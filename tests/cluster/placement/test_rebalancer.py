@@ -6,11 +6,11 @@ from threading import Event
 
 import pytest
 
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement import rebalancer as fetching
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.placement.survey import lacking_past
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content

@@ -20,6 +20,7 @@ from unittest.mock import patch
 
 import msgspec
 
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.history_handover import fetch_past
@@ -28,7 +29,6 @@ from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
-from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceList
 from aeorsync.core.hashing import chunk_id, content_hash
