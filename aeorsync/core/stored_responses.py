@@ -61,7 +61,7 @@ class ResponseKey:
         both = blake3(owner + text.encode(), derive_key_context=_CONTEXT).digest(_NAME_SIZE + 32)
         return cls(both[:_NAME_SIZE], both[_NAME_SIZE:])
 
-    def seal(self, response: Answer, nonce: bytes) -> bytes:
+    def encrypt(self, response: Answer, nonce: bytes) -> bytes:
         """Encrypt a response into a record. ``nonce`` is `NONCE_SIZE` random bytes."""
         plain = _encode(response)
         if len(plain) < _COMPRESSION_THRESHOLD:

@@ -15,12 +15,12 @@ RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
 
 
 def test_record_format_matches_earlier_releases() -> None:
-    assert PLACE.seal(ANSWER, bytes(NONCE_SIZE)) == RECORD
+    assert PLACE.encrypt(ANSWER, bytes(NONCE_SIZE)) == RECORD
     assert PLACE.open(RECORD, NOW) == ANSWER
 
 
 def test_long_response_is_stored_compressed() -> None:
-    record = PLACE.seal(LONG, bytes(NONCE_SIZE))
+    record = PLACE.encrypt(LONG, bytes(NONCE_SIZE))
     assert len(record) < 200
     assert PLACE.open(record, NOW) == LONG
 

@@ -176,7 +176,7 @@ class IdempotentRequest:
         now_ms = self._node.wall.now_ms()
         body = bytes(response.body)
         stored = Answer(now_ms, self._digest, response.status_code, fields, body)
-        return self._key.seal(stored, randomness.token_bytes(NONCE_SIZE))
+        return self._key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
 
 def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:

@@ -46,7 +46,7 @@ class IdempotentSteps(Generic[T]):
 
         def record(result: T) -> bytes:
             stored = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
-            return key.seal(stored, randomness.token_bytes(NONCE_SIZE))
+            return key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
         to_store = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
         return call.node.tree.commit(
