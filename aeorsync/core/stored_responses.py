@@ -70,7 +70,7 @@ class ResponseKey:
             data = _COMPRESSED + zstandard.ZstdCompressor(1).compress(plain)
         return nonce + crypto_aead_chacha20poly1305_ietf_encrypt(data, None, nonce, self.key)
 
-    def open(self, record: bytes, now_ms: int) -> Answer | None:
+    def decrypt(self, record: bytes, now_ms: int) -> Answer | None:
         """Decrypt the response in a record. Return None if it is damaged or expired."""
         try:
             nonce, sealed = record[:NONCE_SIZE], record[NONCE_SIZE:]

@@ -165,7 +165,7 @@ class IdempotentRequest:
         return ResponseKey.derive(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
 
     def _is_record_valid(self, record: bytes) -> bool:
-        return self._key.open(record, self._node.wall.now_ms()) is not None
+        return self._key.decrypt(record, self._node.wall.now_ms()) is not None
 
     def _encrypt_response(self, response: Response) -> bytes:
         fields = {
@@ -182,7 +182,7 @@ class IdempotentRequest:
 def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:
     """Return the response that this node stored under a key, or None. Blocking."""
     record = node.repository.store.answers([key.name]).get(key.name)
-    return None if record is None else key.open(record, node.wall.now_ms())
+    return None if record is None else key.decrypt(record, node.wall.now_ms())
 
 
 def to_http_response(stored: Answer) -> Response:

@@ -48,7 +48,7 @@ class IdempotentSteps(Generic[T]):
             stored = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
             return key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
-        to_store = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
+        to_store = StoredResponse(key.name, record, lambda old: key.decrypt(old, now_ms) is not None)
         return call.node.tree.commit(
             operation, msgspec.structs.replace(call.intent, answer=to_store)
         )
@@ -65,5 +65,5 @@ class IdempotentSteps(Generic[T]):
         names = [key.name for key in keys.values()]
         records = node.repository.store.answers(names) if names else {}
         for label, key in keys.items():
-            if key.name in records and (old := key.open(records[key.name], node.wall.now_ms())):
+            if key.name in records and (old := key.decrypt(records[key.name], node.wall.now_ms())):
                 self.results[label] = msgspec.msgpack.decode(old.body, type=self._kind)
