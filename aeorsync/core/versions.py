@@ -183,7 +183,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return tuple(sorted(seen.items()))
 
     @property
-    def changed(self) -> int | None:
+    def last_modified_s(self) -> int | None:
         """The first Unix second in which readers see only this state.
 
         A version that replaced another counts from the next full second, because a reader may

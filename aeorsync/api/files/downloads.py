@@ -277,7 +277,7 @@ def build_read_response(node: Node, request: ReadRequest) -> Response:
     with node.tree.view() as view:
         if request.version is not None:
             node, found, version = _find_requested_version(node, view, request, request.version)
-            validators = Validators(format_etag(version.id), Entry((version,)).changed)
+            validators = Validators(format_etag(version.id), Entry((version,)).last_modified_s)
         else:
             found = _find_entry(view, request)
             if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:
@@ -286,7 +286,7 @@ def build_read_response(node: Node, request: ReadRequest) -> Response:
             is_dated = found.path == found.requested_path and node.is_current_tree
             validators = Validators(
                 etag_headers.etag(node, found.path, found.entry),
-                found.entry.changed if is_dated else None,
+                found.entry.last_modified_s if is_dated else None,
             )
     return version_response(node, found, version, validators, request)
 

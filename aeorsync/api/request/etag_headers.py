@@ -164,7 +164,7 @@ class Validators:
     """The ETag and modification date of an entry."""
 
     tag: str  # ETag, quotes included
-    changed: int | None  # see `core.versions.Entry.changed`; None if it has no date
+    changed: int | None  # see `core.versions.Entry.last_modified_s`; None if it has no date
     # Whether ``changed`` is a user-supplied date. An older file may then replace a newer one, so
     # only an equal date means that nothing has changed.
     is_date_user_supplied: bool = False

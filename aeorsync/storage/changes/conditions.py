@@ -30,7 +30,7 @@ class Conditions(msgspec.Struct, frozen=True, gc=False):
     base: Vector | None = None
     # Write a new version even if the current one has the same state already.
     force_new_version: bool = False
-    # Respond with 412 if the path changed after this second (`Entry.changed`).
+    # Respond with 412 if the path changed after this second (`Entry.last_modified_s`).
     unchanged_since: int | None = None
 
 
@@ -54,7 +54,7 @@ def check_preconditions(draft: Draft, path: TreePath, conditions: Conditions) ->
         raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
     if conditions.if_none_match is not None and _matches_etags(current, conditions.if_none_match):
         raise PreconditionError(f"{path} exists and matches If-None-Match; nothing was changed")
-    if since is not None and live is not None and (live.changed is None or live.changed > since):
+    if since is not None and live is not None and (live.last_modified_s is None or live.last_modified_s > since):
         raise PreconditionError(
             f"{path} was modified after the given time; nothing was changed, read it again"
         )
