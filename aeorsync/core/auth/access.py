@@ -161,7 +161,7 @@ class Rules:
             raise BadRequestError(f"there are more than {MAX_RULES} rules")
         return cls(rules)
 
-    def flags(self, path: str) -> frozenset[Op]:
+    def allowed_ops(self, path: str) -> frozenset[Op]:
         """The operations that are allowed at a path itself."""
         if self.known is not None and path in self.known:
             return self.known[path]
@@ -212,12 +212,12 @@ class Rules:
         in_store = split_store_path(path)
         if in_store is not None and in_store[0] in self.private_roots:
             root, rest = in_store
-            if Op.LIST in self.flags(path) or (not rest and self.may_list(root)):
+            if Op.LIST in self.allowed_ops(path) or (not rest and self.may_list(root)):
                 return True
         nfc_path = to_nfc(path)
         for rule in self.rules:
             if rule.matches(path, nfc_path):
-                flags = rule.flags if in_store is None else self.flags(path)
+                flags = rule.flags if in_store is None else self.allowed_ops(path)
                 return Op.LIST in flags or rule.allows_descendant_of(nfc_path)
             if rule.allows_descendant_of(nfc_path):
                 return True
@@ -314,7 +314,7 @@ class Access:
         """Whether ``op`` is allowed at a decoded, checked path."""
         if self.is_nobody:
             return False
-        return all(op in rules.flags(path) for rules in self.layers)
+        return all(op in rules.allowed_ops(path) for rules in self.layers)
 
     def may_write_somewhere(self) -> bool:
         """Whether the caller may be able to create or update any path."""
