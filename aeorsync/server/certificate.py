@@ -97,7 +97,7 @@ class OwnCertificate:
     def _load_certificate(self) -> NodeCertificate | None:
         """Return the stored certificate, or None if it is missing or not this node's."""
         try:
-            stored = self._ca.read(self._file.read_bytes())
+            stored = self._ca.load_certificate(self._file.read_bytes())
         except (OSError, ValueError):
             return None
         return stored if stored.serial.node_id == self._node_id else None

@@ -56,7 +56,7 @@ async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: K
     for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
         kept.clock.now += days * DAY_MS
         assert await kept.renewed() is is_due
-    key = AUTHORITY.read(kept.file.read_bytes()).serial.key_created
+    key = AUTHORITY.load_certificate(kept.file.read_bytes()).serial.key_created
     assert key == NOW // 1000, "the key stays, so a revocation does"
 
 
@@ -66,7 +66,7 @@ async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: Kept) -
     assert not await kept.renewed()
     kept.names = ["nas", "192.0.2.8", "not a name\n"]
     assert await kept.renewed()
-    assert {"192.0.2.7", "192.0.2.8"} <= AUTHORITY.read(kept.file.read_bytes()).names
+    assert {"192.0.2.7", "192.0.2.8"} <= AUTHORITY.load_certificate(kept.file.read_bytes()).names
     assert not await kept.renewed()
     kept.clock.now -= 20 * DAY_MS  # clocks of clients may be behind as well
     assert not await kept.renewed()
@@ -89,7 +89,7 @@ async def test_restart_keeps_the_certificate_unless_it_is_foreign_or_invalid(
         kept.file.write_bytes(other)
         kept.own = kept.begin()
         await kept.own.renew()
-        assert AUTHORITY.read(kept.file.read_bytes()).serial.node_id == 42
+        assert AUTHORITY.load_certificate(kept.file.read_bytes()).serial.node_id == 42
 
 
 async def test_old_certificate_is_kept_when_the_disk_is_full(kept: Kept) -> None:

@@ -139,7 +139,7 @@ class CertificateAuthority:
             key, current.serial._replace(signed=at), (*names, *current.names), now
         )
 
-    def read(self, pem: bytes) -> NodeCertificate:
+    def load_certificate(self, pem: bytes) -> NodeCertificate:
         """Return a certificate that this authority signed, with its key.
 
         Raises `ValueError` if another authority signed it, or the bytes are something else.
