@@ -84,7 +84,7 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
     ours = await bridge.run(start_exchange)
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: SharedSecret = await bridge.run(ours.derive_secret, hello.message)
-    request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
+    request = TakeRequest(hello.exchange, secret.encrypt(msgspec.json.encode(guest)))
     plaintext = secret.open(
         (await _post_with_retries(connection, f"{prefix}/take", request)).sealed
     )

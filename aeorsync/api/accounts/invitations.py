@@ -219,7 +219,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
         authority=(await bridge.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
-    return json_response(TakeReply(secret.seal(msgspec.json.encode(welcome))), headers=NO_STORE)
+    return json_response(TakeReply(secret.encrypt(msgspec.json.encode(welcome))), headers=NO_STORE)
 
 
 async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:

@@ -34,7 +34,7 @@ class SharedSecret:
         self._theirs = SecretBox(theirs)
         self._random = random
 
-    def seal(self, plain: bytes) -> bytes:
+    def encrypt(self, plain: bytes) -> bytes:
         """Encrypt a message that only the other side can decrypt."""
         return bytes(self._ours.encrypt(plain, self._random(SecretBox.NONCE_SIZE)))
 

@@ -55,7 +55,7 @@ class Guest:
             )
 
     def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
-        sealed = base64.b64encode(self.secret.seal(said)).decode()
+        sealed = base64.b64encode(self.secret.encrypt(said)).decode()
         body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
         return self.call("POST", f"{self.place}/take", json=body, token="")
 
