@@ -85,7 +85,7 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: SharedSecret = await bridge.run(ours.derive_secret, hello.message)
     request = TakeRequest(hello.exchange, secret.encrypt(msgspec.json.encode(guest)))
-    plaintext = secret.open(
+    plaintext = secret.decrypt(
         (await _post_with_retries(connection, f"{prefix}/take", request)).sealed
     )
     if plaintext is None:

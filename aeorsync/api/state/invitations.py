@@ -110,7 +110,7 @@ class Invitation:
         secret = self._secrets.get(exchange)
         if secret is None:
             raise StaleError("this exchange is over; begin another one")
-        plain = secret.open(sealed)
+        plain = secret.decrypt(sealed)
         if plain is None:
             del self._secrets[exchange]
             self._failed_exchanges[exchange] = self.count_wrong_attempt(now)

@@ -38,7 +38,7 @@ class SharedSecret:
         """Encrypt a message that only the other side can decrypt."""
         return bytes(self._ours.encrypt(plain, self._random(SecretBox.NONCE_SIZE)))
 
-    def open(self, sealed: bytes) -> bytes | None:
+    def decrypt(self, sealed: bytes) -> bytes | None:
         """Decrypt a message from the other side. Return None if it used a different code."""
         try:
             return self._theirs.decrypt(sealed)

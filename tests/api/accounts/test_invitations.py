@@ -61,7 +61,7 @@ class Guest:
 
     def come(self, *said: bytes) -> dict[str, Any]:
         sealed = self.take(*said).raise_for_status().json()["sealed"]
-        return json.loads(self.secret.open(base64.b64decode(sealed)))
+        return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
 
 
 def come(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:

@@ -20,10 +20,10 @@ def exchanged(ours: InvitationCode, theirs: InvitationCode) -> tuple[SharedSecre
 
 def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -> None:
     host, guest = exchanged(CODE, CODE)
-    assert host.open(guest.encrypt(b"to the node")) == b"to the node"
-    assert guest.open(host.encrypt(b"to the laptop")) == b"to the laptop"
-    assert host.open(host.encrypt(b"sent back")) is None
-    assert host.open(b"") is None
+    assert host.decrypt(guest.encrypt(b"to the node")) == b"to the node"
+    assert guest.decrypt(host.encrypt(b"to the laptop")) == b"to the laptop"
+    assert host.decrypt(host.encrypt(b"sent back")) is None
+    assert host.decrypt(b"") is None
 
 
 @pytest.mark.parametrize(
@@ -31,8 +31,8 @@ def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -
 )
 def test_decryption_fails_with_a_different_code(other: InvitationCode) -> None:
     host, guest = exchanged(CODE, other)
-    assert host.open(guest.encrypt(b"x")) is None
-    assert guest.open(host.encrypt(b"x")) is None
+    assert host.decrypt(guest.encrypt(b"x")) is None
+    assert guest.decrypt(host.encrypt(b"x")) is None
 
 
 def test_invalid_exchange_message_is_rejected() -> None:
