@@ -48,7 +48,9 @@ class IdempotentSteps(Generic[T]):
             stored = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
             return key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
-        to_store = StoredResponse(key.name, record, lambda old: key.decrypt(old, now_ms) is not None)
+        to_store = StoredResponse(
+            key.name, record, lambda old: key.decrypt(old, now_ms) is not None
+        )
         return call.node.tree.commit(
             operation, msgspec.structs.replace(call.intent, answer=to_store)
         )

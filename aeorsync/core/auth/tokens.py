@@ -91,7 +91,7 @@ class SigningKey:
 
         return eddsa.sign(msgspec.json.encode(claims), self._private)
 
-    def open(self, token: str) -> "Claims":
+    def verify_signature(self, token: str) -> "Claims":
         """Verify a token's signature and return its claims, without checking expiry.
 
         Raises `ValueError` if this key did not sign the token.
@@ -163,7 +163,7 @@ def verify(key: SigningKey, token: str, now: int) -> Claims:
     if len(token) > MAX_TOKEN or not _TOKEN_PATTERN.match(token):
         raise _invalid_token_error()
     try:
-        claims = key.open(token)
+        claims = key.verify_signature(token)
     except DECODE_ERRORS as error:
         raise _invalid_token_error() from error
     if claims.expires + LEEWAY <= now:

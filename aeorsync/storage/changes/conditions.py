@@ -54,7 +54,11 @@ def check_preconditions(draft: Draft, path: TreePath, conditions: Conditions) ->
         raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
     if conditions.if_none_match is not None and _matches_etags(current, conditions.if_none_match):
         raise PreconditionError(f"{path} exists and matches If-None-Match; nothing was changed")
-    if since is not None and live is not None and (live.last_modified_s is None or live.last_modified_s > since):
+    if (
+        since is not None
+        and live is not None
+        and (live.last_modified_s is None or live.last_modified_s > since)
+    ):
         raise PreconditionError(
             f"{path} was modified after the given time; nothing was changed, read it again"
         )
