@@ -46,9 +46,9 @@ def new_identity(draft: Draft, path: TreePath) -> int:
 
 def set_aside_file(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key has just moved to a temporary name."""
-    gone = _just_removed(draft, path)
-    move = None if gone is None else move_records.moved_to(draft, path)
-    return gone if move and temporary_names.is_move_to_temporary(path, move.target) else None
+    tombstone = _just_removed(draft, path)
+    move = None if tombstone is None else move_records.moved_to(draft, path)
+    return tombstone if move and temporary_names.is_move_to_temporary(path, move.target) else None
 
 
 def saved_file(
@@ -121,8 +121,8 @@ def _last(draft: Draft, path: TreePath) -> Version | None:
 
 def _just_removed(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key deleted or moved within `SAVING_MS`."""
-    gone = _last(draft, path)
-    if gone is None or not gone.deleted or gone.kind != Kind.FILE:
+    tombstone = _last(draft, path)
+    if tombstone is None or not tombstone.deleted or tombstone.kind != Kind.FILE:
         return None
-    is_recent = abs(draft.now_ms - gone.updated) <= SAVING_MS
-    return gone if is_recent and gone.author == draft.author else None
+    is_recent = abs(draft.now_ms - tombstone.updated) <= SAVING_MS
+    return tombstone if is_recent and tombstone.author == draft.author else None
