@@ -75,36 +75,36 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
     unseen = [version for version in entry.versions if not covers(base, version.dot)]
     sides = (visible.winner, *visible.losers)
     rest = [next((v for v in unseen if is_same_state(v, side)), None) for side in sides]
-    stays = [version for version in rest if version is not None]
+    remaining = [version for version in rest if version is not None]
     had_seen = any(not v.deleted and covers(base, v.dot) for v in entry.versions)
-    if not had_seen or not stays or stays[0].deleted:
+    if not had_seen or not remaining or remaining[0].deleted:
         return False
-    kept = keep_rest(draft, path, entry, stays, base)
-    draft.write_tombstones([tombstone_of_name(to_key(path), kept, stays[0])])
+    kept = keep_rest(draft, path, entry, remaining, base)
+    draft.write_tombstones([tombstone_of_name(to_key(path), kept, remaining[0])])
     return True
 
 
 def keep_rest(
-    draft: Draft, path: TreePath, entry: Entry, stays: Sequence[Version], gone: Vector = ()
+    draft: Draft, path: TreePath, entry: Entry, remaining: Sequence[Version], deleted_vector: Vector = ()
 ) -> Version:
-    """Replace all versions of a path except ``stays``, by rewriting the first of ``stays``.
+    """Replace all versions of a path except ``remaining``, by rewriting the first of ``remaining``.
 
-    Versions that ``gone`` covers are removed, even if a remaining version has the same state or if
+    Versions that ``deleted_vector`` covers are removed, even if a remaining version has the same state or if
     they have not arrived here yet.
 
     The rewritten version keeps its stamp, so a concurrent edit of it on another node replaces it
     without a conflict (`core.merge`).
     """
-    best, *others = stays
+    best, *others = remaining
     beside = [
         version
         for version in entry.versions
-        if not covers(gone, version.dot) and any(is_same_state(version, other) for other in others)
+        if not covers(deleted_vector, version.dot) and any(is_same_state(version, other) for other in others)
     ]
-    known = merge_vectors(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
+    known = merge_vectors(Entry(tuple(v for v in entry.versions if v not in beside)).context, deleted_vector)
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
     # No vector covers the removed versions without the others, so rewrite all of them.
-    known = merge_vectors(entry.context, gone)
-    new = [draft.write(path, state_of(one), known, one) for one in reversed(stays)]
+    known = merge_vectors(entry.context, deleted_vector)
+    new = [draft.write(path, state_of(one), known, one) for one in reversed(remaining)]
     return new[-1]
