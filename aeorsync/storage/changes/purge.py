@@ -55,7 +55,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     the history of the path. Returns the vector of all versions seen.
     """
     nothing = _purged_state(draft)
-    found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
+    found = sorted(traces_in(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
     known = dict(seen)
     for key, entry in found:
         add_seen_versions(known, (key, entry))
@@ -75,7 +75,7 @@ def purge_old_versions(
     Also returns the preserved versions. ``elsewhere`` holds the content hashes of versions in
     snapshots.
     """
-    found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
+    found = sorted(traces_in(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
     contents = live_contents(found)
     current = {dot for dot, content in elsewhere.items() if content in contents}
     known = dict(seen)
@@ -134,13 +134,13 @@ def _purged_state(draft: Draft) -> State:
     return replace(new_folder(draft), deleted=True, base=EMPTY_CONTENT_HASH)
 
 
-def add_seen_versions(seen: dict[int, int], trace: Trace) -> None:
+def add_seen_versions(seen: dict[int, int], keyed_entry: Trace) -> None:
     """Add the versions of a trace, and all that their authors had seen, to a vector.
 
     History records have their own dots. Those dots are ignored, because they may be later than an
     edit of the path that has not arrived here.
     """
-    key, entry = trace
+    key, entry = keyed_entry
     seen_dots: list[Dot] = [dot_of(key, version) for version in entry.versions]
     if not key.startswith(HISTORY_PREFIXES):
         seen_dots += entry.context
@@ -192,9 +192,9 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_any(trace: Trace, seen: Mapping[int, int], current: Current = None) -> bool:
+def has_any(keyed_entry: Trace, seen: Mapping[int, int], current: Current = None) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
-    key, entry = trace
+    key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.
     found = (one for one in entry.versions if is_content(one) or key.startswith(REPLACED))
     return any(is_seen(key, one, seen, current) for one in found)
