@@ -15,7 +15,7 @@ from aeorsync.storage.tree.move_records import Move
 class Links(Protocol):
     """The public links; see `storage.records.public_links.PublicLinks`."""
 
-    def follow(self, draft: Draft, moves: Sequence[Move]) -> int:
+    def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
         """Update the links after moves, and return how many were moved."""
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
@@ -43,6 +43,6 @@ def move(
 
 def finish(draft: Draft, links: Links, moves: Sequence[Move]) -> int:
     """Record moves that the draft has made, and return how many links followed them."""
-    followed = links.follow(draft, moves)
+    followed = links.follow_moves(draft, moves)
     identity.record_moves(draft, moves)
     return followed

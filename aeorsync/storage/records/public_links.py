@@ -94,7 +94,7 @@ class PublicLinks:
         """Return the link with this secret, even if it is no longer valid, or None."""
         return self._known.now().get(digest(secret))
 
-    def follow(self, draft: Draft, moves: Sequence[Move]) -> int:
+    def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
         """Update the links after the moves in a draft, and return how many were moved.
 
         A link keeps its path and is suspended if its file is moved to a trash directory or a
