@@ -226,7 +226,7 @@ def _find_matching_versions(
     require_put(draft, path, batch.access)
     bases = [extend_base(draft, path, change.base) for change in changes]
     found = [
-        find_matching_version(entry, visible, base, change.state.is_stated_by)
+        find_matching_version(entry, visible, base, change.state.matches_version)
         for base, change in zip(bases, changes, strict=True)
     ]
     versions = [version for version in found if version is not None]
@@ -253,7 +253,7 @@ def _put(
     visible = live_versions(entry)
     losers_before = 0 if visible is None else len(visible.losers)
     if batch.rejects_conflicts and (
-        is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None
+        is_again or find_matching_version(entry, visible, base, state.matches_version) is None
     ):
         _reject_stale_base(batch, visible, base, path)
     conditions = Conditions(base=base, force_new_version=is_again)

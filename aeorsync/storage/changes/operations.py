@@ -69,7 +69,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
         kept = "" if previous is None else previous.content_type
         return modes.inherit_restrictions(self.content_type, kept, is_exact=self.has_exact_mode)
 
-    def is_stated_by(self, version: Version) -> bool:
+    def matches_version(self, version: Version) -> bool:
         """Whether a version already has this state."""
         return (
             version.kind == Kind.FILE
@@ -89,7 +89,7 @@ class LinkState(msgspec.Struct, frozen=True, gc=False):
     mtime: int | None = None  # nanoseconds since the Unix epoch
     created: int | None = None  # as in `FileState`
 
-    def is_stated_by(self, version: Version) -> bool:
+    def matches_version(self, version: Version) -> bool:
         """Whether a version already has this state."""
         return (
             version.kind == Kind.SYMLINK
@@ -118,7 +118,7 @@ def put_file(
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
-    again = find_matching_version(entry, old, base, file.is_stated_by)
+    again = find_matching_version(entry, old, base, file.matches_version)
     if again is not None and not conditions.force_new_version:
         return again
     previous = edited_version(entry, base) or (old.winner if old is not None else None)
@@ -164,7 +164,7 @@ def put_link(
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
-    again = find_matching_version(entry, old, base, link.is_stated_by)
+    again = find_matching_version(entry, old, base, link.matches_version)
     if again is not None and not conditions.force_new_version:
         return again
     previous = old.winner if old is not None else None
