@@ -13,7 +13,7 @@ millisecond.
     another entry is moved there                              that of the moved entry
     an entry is created there                                 new
 
-The steps count as a save only if one API key performs them within `SAVING_MS`. All of this is read
+The steps count as a save only if one API key performs them within `SAVE_WINDOW_MS`. All of this is read
 from the tree, so it also works across nodes and restarts. `core.temporary_names` recognizes
 temporary names.
 """
@@ -31,7 +31,7 @@ from aeorsync.storage.commit.path_state import State
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.move_records import Move
 
-SAVING_MS: Final = 60_000
+SAVE_WINDOW_MS: Final = 60_000
 """Longest time between the steps of one save."""
 _AHEAD_MS: Final = 1_000
 """How far identities assigned within one millisecond may run ahead of the clock."""
@@ -120,9 +120,9 @@ def _last(draft: Draft, path: TreePath) -> Version | None:
 
 
 def _just_removed(draft: Draft, path: TreePath) -> Version | None:
-    """Return the tombstone of a file that this key deleted or moved within `SAVING_MS`."""
+    """Return the tombstone of a file that this key deleted or moved within `SAVE_WINDOW_MS`."""
     tombstone = _last(draft, path)
     if tombstone is None or not tombstone.deleted or tombstone.kind != Kind.FILE:
         return None
-    is_recent = abs(draft.now_ms - tombstone.updated) <= SAVING_MS
+    is_recent = abs(draft.now_ms - tombstone.updated) <= SAVE_WINDOW_MS
     return tombstone if is_recent and tombstone.author == draft.author else None

@@ -16,7 +16,7 @@ from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
-from aeorsync.storage.changes.identity import SAVING_MS
+from aeorsync.storage.changes.identity import SAVE_WINDOW_MS
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, record_key
 from aeorsync.storage.commit.given_up import PastVersion, sides_inside
 from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
@@ -184,7 +184,7 @@ def change_of(
 def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
     """Return the deletion that a tombstone records, or None for an editor's temporary file."""
     when = version.updated
-    if when - since < SAVING_MS and temporary_names.is_temporary(from_key(key)):
+    if when - since < SAVE_WINDOW_MS and temporary_names.is_temporary(from_key(key)):
         return None
     author, content = dots.author_mark(version.n), fingerprint(version)
     return FileChange(
@@ -252,7 +252,7 @@ def _is_save(gone: PastVersion, following: PastVersion) -> bool:
     """Whether a deletion was only part of saving the next version of the same file."""
     old, new = gone.version, following.version
     return (
-        0 <= following.written - gone.until < SAVING_MS
+        0 <= following.written - gone.until < SAVE_WINDOW_MS
         and new.created == old.created
         and new.base != RESTORED_BASE
         and new.content.hash != old.content.hash
