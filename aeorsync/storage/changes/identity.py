@@ -44,7 +44,7 @@ def new_identity(draft: Draft, path: TreePath) -> int:
     return last.created + 1 if last is not None and is_taken else draft.now_ms
 
 
-def set_aside_file(draft: Draft, path: TreePath) -> Version | None:
+def find_file_moved_to_temp(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key has just moved to a temporary name."""
     tombstone = _just_removed(draft, path)
     move = None if tombstone is None else move_records.moved_to(draft, path)

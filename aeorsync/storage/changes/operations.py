@@ -122,7 +122,7 @@ def put_file(
     if again is not None and not conditions.force_new_version:
         return again
     previous = edited_version(entry, base) or (old.winner if old is not None else None)
-    previous = previous or identity.set_aside_file(draft, path)
+    previous = previous or identity.find_file_moved_to_temp(draft, path)
     if not has_folder:
         _make_parents(draft, path)
     executable = previous is not None and previous.executable
