@@ -51,7 +51,7 @@ def find_file_moved_to_temp(draft: Draft, path: TreePath) -> Version | None:
     return tombstone if move and temporary_names.is_move_to_temporary(path, move.target) else None
 
 
-def saved_file(
+def find_saved_file(
     draft: Draft, source: TreePath, version: Version, target: TreePath
 ) -> Version | None:
     """Return the file that a move of ``version`` saves; None if the move is a rename."""
@@ -75,7 +75,7 @@ def plan_move(
 ) -> Move:
     """Return the move of ``version`` with its identity at the target. Call it before writing."""
     is_file, created = version.kind == Kind.FILE, version.created
-    saved = saved_file(draft, source, version, target) if may_save else None
+    saved = find_saved_file(draft, source, version, target) if may_save else None
     if saved is not None:
         return Move(source, target, created, saved.created, is_file, is_save=True)
     last = _last(draft, target)
