@@ -39,7 +39,7 @@ _AHEAD_MS: Final = 1_000
 
 def new_identity(draft: Draft, path: TreePath) -> int:
     """Return the identity for an entry created at a path now."""
-    last = _last(draft, path)
+    last = _winning_version(draft, path)
     is_taken = last is not None and 0 <= last.created - draft.now_ms < _AHEAD_MS
     return last.created + 1 if last is not None and is_taken else draft.now_ms
 
@@ -55,7 +55,7 @@ def find_saved_file(
     draft: Draft, source: TreePath, version: Version, target: TreePath
 ) -> Version | None:
     """Return the file that a move of ``version`` saves; None if the move is a rename."""
-    there = _last(draft, target)
+    there = _winning_version(draft, target)
     if there is None or not version.kind == there.kind == Kind.FILE:
         return None
     is_temporary = temporary_names.is_temporary_for(source, target)
@@ -78,7 +78,7 @@ def plan_move(
     saved = find_saved_file(draft, source, version, target) if may_save else None
     if saved is not None:
         return Move(source, target, created, saved.created, is_file, is_save=True)
-    last = _last(draft, target)
+    last = _winning_version(draft, target)
     # All files of one commit have the same time, but must remain distinguishable.
     is_taken = last is not None and last.created == created
     if is_taken and source not in move_records.later_paths(draft, target):
@@ -113,7 +113,7 @@ def _write_record(draft: Draft, move: Move, path: TreePath, name: bytes, other: 
         draft.write_leading_tombstone(key, state)
 
 
-def _last(draft: Draft, path: TreePath) -> Version | None:
+def _winning_version(draft: Draft, path: TreePath) -> Version | None:
     """Return the winning version at a path, which may be a tombstone."""
     entry = draft.entry(to_key(path))
     return None if entry is None else visible_versions(entry).winner
@@ -121,7 +121,7 @@ def _last(draft: Draft, path: TreePath) -> Version | None:
 
 def _just_removed(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key deleted or moved within `SAVE_WINDOW_MS`."""
-    tombstone = _last(draft, path)
+    tombstone = _winning_version(draft, path)
     if tombstone is None or not tombstone.deleted or tombstone.kind != Kind.FILE:
         return None
     is_recent = abs(draft.now_ms - tombstone.updated) <= SAVE_WINDOW_MS
