@@ -46,7 +46,7 @@ def new_identity(draft: Draft, path: TreePath) -> int:
 
 def find_file_moved_to_temp(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key has just moved to a temporary name."""
-    tombstone = _just_removed(draft, path)
+    tombstone = _recent_tombstone(draft, path)
     move = None if tombstone is None else move_records.moved_to(draft, path)
     return tombstone if move and temporary_names.is_move_to_temporary(path, move.target) else None
 
@@ -61,7 +61,7 @@ def find_saved_file(
     is_temporary = temporary_names.is_temporary_for(source, target)
     if not there.deleted:
         return there if is_temporary else None
-    if not is_temporary or _just_removed(draft, target) is None:
+    if not is_temporary or _recent_tombstone(draft, target) is None:
         return None
     move = move_records.moved_to(draft, target)
     if move is None:
@@ -119,7 +119,7 @@ def _winning_version(draft: Draft, path: TreePath) -> Version | None:
     return None if entry is None else visible_versions(entry).winner
 
 
-def _just_removed(draft: Draft, path: TreePath) -> Version | None:
+def _recent_tombstone(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key deleted or moved within `SAVE_WINDOW_MS`."""
     tombstone = _winning_version(draft, path)
     if tombstone is None or not tombstone.deleted or tombstone.kind != Kind.FILE:
