@@ -25,7 +25,7 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
-from aeorsync.storage.changes.keep_rest import extend_base, is_gone
+from aeorsync.storage.changes.keep_rest import extend_base, is_already_deleted
 from aeorsync.storage.changes.operations import (
     FileState,
     LinkState,
@@ -143,7 +143,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
         entry = draft.entry(to_key(path))
         base = extend_base(draft, path, change.base, deletes=True)
         visible = live_versions(entry)
-        if entry is None or visible is None or is_gone(draft, path, entry, base):
+        if entry is None or visible is None or is_already_deleted(draft, path, entry, base):
             # The deleted version is gone, or was replaced by one that the client has not seen.
             _require_base_arrived(batch, entry, change)
             return Done(path, is_conflict=visible is not None and bool(visible.losers))

@@ -54,7 +54,7 @@ def extend_base(
     return reduce(merge_vectors, (version.context for version in again), base)
 
 
-def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
+def is_already_deleted(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
     """Whether all versions that a client had seen were already deleted, by any author."""
     if base is None or any(covers(base, v.dot) for v in entry.versions if not v.deleted):
         return False

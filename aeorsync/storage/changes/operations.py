@@ -36,7 +36,7 @@ from aeorsync.storage.changes.conditions import (
     edited_version,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import delete_seen_versions, extend_base, is_gone
+from aeorsync.storage.changes.keep_rest import delete_seen_versions, extend_base, is_already_deleted
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
     is_taken,
@@ -493,7 +493,7 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     if entry is None or visible is None:
         raise not_found_error(path)
-    if is_gone(draft, path, entry, base) or delete_seen_versions(draft, path, entry, base):
+    if is_already_deleted(draft, path, entry, base) or delete_seen_versions(draft, path, entry, base):
         return None
     version = edited_version(entry, base)
     gone = version or visible.winner
