@@ -79,12 +79,12 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
     had_seen = any(not v.deleted and covers(base, v.dot) for v in entry.versions)
     if not had_seen or not remaining or remaining[0].deleted:
         return False
-    kept = keep_rest(draft, path, entry, remaining, base)
+    kept = keep_only_versions(draft, path, entry, remaining, base)
     draft.write_tombstones([tombstone_of_name(to_key(path), kept, remaining[0])])
     return True
 
 
-def keep_rest(
+def keep_only_versions(
     draft: Draft, path: TreePath, entry: Entry, remaining: Sequence[Version], deleted_vector: Vector = ()
 ) -> Version:
     """Replace all versions of a path except ``remaining``, by rewriting the first of ``remaining``.

@@ -487,7 +487,7 @@ def _or_now(draft: Draft, mtime: int | None) -> int:
 def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
     """Delete the live entry at a path, but nothing below it.
 
-    Versions that ``base`` does not cover remain (see `keep_rest`). None covers all versions.
+    Versions that ``base`` does not cover remain (see `keep_only_versions`). None covers all versions.
     Returns the deletion, or None if another version takes the place of the deleted one.
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)

@@ -16,7 +16,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes.keep_rest import keep_rest
+from aeorsync.storage.changes.keep_rest import keep_only_versions
 from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder
 from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
@@ -71,7 +71,7 @@ def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
     if given_up is None:
         raise NotFoundError(f"{path} has no version {version_id} to discard")
     left = [loser for loser in visible.losers if loser is not given_up]
-    return keep_rest(draft, path, entry, [visible.winner, *left])
+    return keep_only_versions(draft, path, entry, [visible.winner, *left])
 
 
 def no_conflict(path: TreePath) -> NotFoundError:

@@ -11,7 +11,7 @@ name:
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.copy.<id of the copy>
                                          a symlink to a file that was saved beside the path
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.former
-                                         a symlink to its previous id (`keep_rest`)
+                                         a symlink to its previous id (`keep_only_versions`)
 
 These records therefore replicate and expire like any deletion (`cluster.members.tombstones`).
 Garbage collection preserves their chunks, and the live tree does not contain them. They are stored
