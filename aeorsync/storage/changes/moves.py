@@ -12,7 +12,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.move_records import Move
 
 
-class Links(Protocol):
+class PublicLinkUpdater(Protocol):
     """The public links; see `storage.records.public_links.PublicLinks`."""
 
     def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
@@ -24,7 +24,7 @@ class Links(Protocol):
 
 def move(
     draft: Draft,
-    links: Links,
+    links: PublicLinkUpdater,
     path: TreePath,
     to: TreePath,
     conditions: Conditions = NO_CONDITIONS,
@@ -41,7 +41,7 @@ def move(
     return kind, finish(draft, links, moves)
 
 
-def finish(draft: Draft, links: Links, moves: Sequence[Move]) -> int:
+def finish(draft: Draft, links: PublicLinkUpdater, moves: Sequence[Move]) -> int:
     """Record moves that the draft has made, and return how many links followed them."""
     followed = links.follow_moves(draft, moves)
     identity.record_moves(draft, moves)
