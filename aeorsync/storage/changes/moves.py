@@ -38,10 +38,10 @@ def move(
         draft, path, to, conditions, access=access, replaces=replaces, seen=seen
     )
     private_moves.move_store(draft, path, to, access)
-    return kind, finish(draft, links, moves)
+    return kind, finish_moves(draft, links, moves)
 
 
-def finish(draft: Draft, links: PublicLinkUpdater, moves: Sequence[Move]) -> int:
+def finish_moves(draft: Draft, links: PublicLinkUpdater, moves: Sequence[Move]) -> int:
     """Record moves that the draft has made, and return how many links followed them."""
     followed = links.follow_moves(draft, moves)
     identity.record_moves(draft, moves)

@@ -55,7 +55,7 @@ def run(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: S
     for move in moved:
         if move.target not in puts:
             _set_identity(draft, move.target, move.target_created)
-    moves.finish(draft, links, [move for move in moved if _has_arrived(draft, move)])
+    moves.finish_moves(draft, links, [move for move in moved if _has_arrived(draft, move)])
     for path in replaced:
         links.suspend_inside(draft, path, access)
     return outcome
