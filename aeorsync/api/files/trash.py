@@ -51,7 +51,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.operations import Deleted, deleted_with
+from aeorsync.storage.changes.operations import DeletedPath, deleted_with
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_target
@@ -265,7 +265,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         await node.member.snapshot_trees.fetch_contents(list(contents))
     intact = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
-    restorable: list[Deleted] = []
+    restorable: list[DeletedPath] = []
     for at, version in wanted:
         if version.kind == Kind.FILE and version.content not in intact:
             missing.append(at)
@@ -290,7 +290,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     return await call.commit(lambda by: node.repository.commit(operation, by), reply)
 
 
-def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[Deleted], bool]:
+def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[DeletedPath], bool]:
     """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
         visible = view.sight(path)
@@ -314,7 +314,7 @@ async def _is_intact(node: Node, content: Content) -> bool:
 
 
 def _restore_all(
-    draft: Draft, deleted: Sequence[Deleted], access: rules.Access
+    draft: Draft, deleted: Sequence[DeletedPath], access: rules.Access
 ) -> tuple[list[str], list[str], list[str]]:
     """Restore deleted paths.
 
@@ -337,7 +337,7 @@ def _restore_all(
     return done, taken, [*private]
 
 
-def _restore_entry(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
+def _restore_entry(draft: Draft, deleted: DeletedPath, access: rules.Access) -> bool:
     path, version = deleted
     entry = draft.entry(to_key(path))
     if (

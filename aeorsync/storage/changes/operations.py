@@ -50,7 +50,7 @@ from aeorsync.storage.commit.path_state import State, is_leaf, live_versions, st
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
-Deleted: TypeAlias = tuple[TreePath, Version]
+DeletedPath: TypeAlias = tuple[TreePath, Version]
 """A deleted path and the version that restoring it would bring back."""
 
 
@@ -548,7 +548,7 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
         put_file(draft, target, file, conditions)
 
 
-def deleted_with(view: View, path: TreePath) -> list[Deleted]:
+def deleted_with(view: View, path: TreePath) -> list[DeletedPath]:
     """Return the latest deletion at and below a path, with folders before their contents.
 
     `core.deletion_series` defines which deletions count as one. Earlier deletions in the folder
@@ -575,7 +575,7 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     return [*own, *inside]
 
 
-def _list_deleted_inside(view: View, path: TreePath) -> Iterator[Deleted]:
+def _list_deleted_inside(view: View, path: TreePath) -> Iterator[DeletedPath]:
     for key, data in view.tombstones(path):
         last = last_deleted_version(decode_entry(data))
         if not last.is_purge:
