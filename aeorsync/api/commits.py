@@ -70,7 +70,7 @@ from aeorsync.storage.changes.batch import (
     PutChange,
     error_path,
 )
-from aeorsync.storage.changes.operations import FileState, LinkState
+from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken
@@ -448,7 +448,7 @@ def _symlink_change(node: Node, caller: Caller, item: CommitLink) -> PutChange:
     with error_path(item.path):
         content = check_target(path, item.target)
         return PutChange(
-            path, LinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base
+            path, SymlinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base
         )
 
 

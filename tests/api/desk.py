@@ -24,7 +24,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import FileState, LinkState
+from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from tests.api.conftest import Running
 
@@ -83,7 +83,7 @@ def build(draft: Draft) -> None:
             _file(draft, parse(f"/{top}/{name}"), name.encode())
         for name in ("new", "far/below", "far", "moved", "made", "another"):
             _no_file(draft, parse(f"/{top}/{name}"))
-        link = LinkState("a.txt", _content(b"a.txt"))
+        link = SymlinkState("a.txt", _content(b"a.txt"))
         operations.put_link(draft, parse(f"/{top}/link"), link)
         gone = parse(f"/{top}/gone")
         _file(draft, gone, b"gone")

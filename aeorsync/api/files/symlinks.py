@@ -62,7 +62,7 @@ async def put(call: Call) -> Json[LinkReply]:
     permissions.require_any(call, path, (Op.CREATE, Op.UPDATE))
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
     target = (await call.body(LinkRequest)).target
-    link = operations.LinkState(target, check_target(path, target))
+    link = operations.SymlinkState(target, check_target(path, target))
 
     def operation(draft: Draft) -> tuple[Version, Entry]:
         require_put(draft, path, call.caller.access)

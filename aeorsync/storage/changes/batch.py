@@ -28,7 +28,7 @@ from aeorsync.storage.changes.conditions import Conditions, find_matching_versio
 from aeorsync.storage.changes.keep_rest import extend_base, is_already_deleted
 from aeorsync.storage.changes.operations import (
     FileState,
-    LinkState,
+    SymlinkState,
     create_file,
     delete_one,
     make_folder,
@@ -45,7 +45,7 @@ class PutChange(msgspec.Struct, frozen=True, gc=False):
     """A file or symlink to create or replace. For ``base``, see `Conditions`."""
 
     path: TreePath
-    state: FileState | LinkState
+    state: FileState | SymlinkState
     base: Vector | None = None
 
 

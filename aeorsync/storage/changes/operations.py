@@ -81,7 +81,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
         )
 
 
-class LinkState(msgspec.Struct, frozen=True, gc=False):
+class SymlinkState(msgspec.Struct, frozen=True, gc=False):
     """A symlink as a client sends it. A field set to None gets its default value."""
 
     target: str
@@ -157,7 +157,7 @@ def create_file(
 
 
 def put_link(
-    draft: Draft, path: TreePath, link: LinkState, conditions: Conditions = NO_CONDITIONS
+    draft: Draft, path: TreePath, link: SymlinkState, conditions: Conditions = NO_CONDITIONS
 ) -> Version:
     """Create or replace a symlink; if it already has this state, change nothing."""
     entry = check_preconditions(draft, path, conditions)
@@ -183,7 +183,7 @@ def put_link(
 def _identity_of(
     draft: Draft,
     path: TreePath,
-    state: FileState | LinkState,
+    state: FileState | SymlinkState,
     previous: Version | None,
     base: Vector | None,
 ) -> int:
@@ -542,7 +542,7 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
     if version.kind == Kind.DIRECTORY:
         make_folder(draft, target, closed=version.restricted_read_bits)
     elif version.kind == Kind.SYMLINK:
-        put_link(draft, target, LinkState(version.target, version.content), conditions)
+        put_link(draft, target, SymlinkState(version.target, version.content), conditions)
     else:
         file = FileState(version.content, version.content_type, version.executable, version.mtime)
         put_file(draft, target, file, conditions)

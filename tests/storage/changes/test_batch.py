@@ -20,7 +20,7 @@ from aeorsync.storage.changes.batch import (
     PutChange,
     apply_batch,
 )
-from aeorsync.storage.changes.operations import FileState, LinkState
+from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, text, texts, winner
@@ -34,7 +34,7 @@ def stated(
 
 
 def link(path: str, base: Vector | None = None, **state: object) -> PutChange:
-    return PutChange(path, LinkState("x", Content(content_hash(b"x"), 1), **state), base)
+    return PutChange(path, SymlinkState("x", Content(content_hash(b"x"), 1), **state), base)
 
 
 def commit(

@@ -14,7 +14,7 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, Preco
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import (
     FileState,
-    LinkState,
+    SymlinkState,
     copy,
     copy_as,
     delete,
@@ -43,7 +43,7 @@ from tests.support.repositories import (
 
 def link(node: Repository, path: str, target: str) -> None:
     content = Content(content_hash(target.encode()), len(target))
-    do(node, put_link, path, LinkState(target, content))
+    do(node, put_link, path, SymlinkState(target, content))
 
 
 def names(node: Repository, folder: str) -> list[str]:

@@ -17,7 +17,7 @@ from aeorsync.storage.changes.batch import apply_batch as run_bundle
 from aeorsync.storage.changes.operations import (
     Conditions,
     FileState,
-    LinkState,
+    SymlinkState,
     copy,
     delete,
     make_folder,
@@ -164,7 +164,7 @@ async def _look(run: Small, client: int, at: int, path: str, which: int) -> None
 async def _link(run: Small, at: int, path: str, number: int) -> None:
     """Somebody makes a symlink."""
     target = f"to-{number}".encode()
-    link = LinkState(target.decode(), Content(content_hash(target), len(target)))
+    link = SymlinkState(target.decode(), Content(content_hash(target), len(target)))
     commit(run.node(at), lambda draft: put_link(draft, parse(path), link))
 
 
