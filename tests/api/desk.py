@@ -84,7 +84,7 @@ def build(draft: Draft) -> None:
         for name in ("new", "far/below", "far", "moved", "made", "another"):
             _no_file(draft, parse(f"/{top}/{name}"))
         link = SymlinkState("a.txt", _content(b"a.txt"))
-        operations.put_link(draft, parse(f"/{top}/link"), link)
+        operations.put_symlink(draft, parse(f"/{top}/link"), link)
         gone = parse(f"/{top}/gone")
         _file(draft, gone, b"gone")
         _no_file(draft, gone)

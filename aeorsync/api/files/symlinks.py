@@ -66,7 +66,7 @@ async def put(call: Call) -> Json[LinkReply]:
 
     def operation(draft: Draft) -> tuple[Version, Entry]:
         require_put(draft, path, call.caller.access)
-        version = operations.put_link(draft, path, link, conditions)
+        version = operations.put_symlink(draft, path, link, conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 
     return await call.commit(

@@ -33,7 +33,7 @@ from aeorsync.storage.changes.operations import (
     delete_one,
     make_folder,
     put_file,
-    put_link,
+    put_symlink,
 )
 from aeorsync.storage.changes.permissions import has_visible_entries, require_new, require_put
 from aeorsync.storage.commit import confirmations
@@ -260,7 +260,7 @@ def _put(
     if isinstance(state, FileState):
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
     else:
-        version = put_link(draft, path, state, conditions)
+        version = put_symlink(draft, path, state, conditions)
     return _build_result(draft, batch, path, version, losers_before)
 
 

@@ -156,7 +156,7 @@ def create_file(
     return draft.write_first(key, state, base or ())
 
 
-def put_link(
+def put_symlink(
     draft: Draft, path: TreePath, link: SymlinkState, conditions: Conditions = NO_CONDITIONS
 ) -> Version:
     """Create or replace a symlink; if it already has this state, change nothing."""
@@ -542,7 +542,7 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
     if version.kind == Kind.DIRECTORY:
         make_folder(draft, target, closed=version.restricted_read_bits)
     elif version.kind == Kind.SYMLINK:
-        put_link(draft, target, SymlinkState(version.target, version.content), conditions)
+        put_symlink(draft, target, SymlinkState(version.target, version.content), conditions)
     else:
         file = FileState(version.content, version.content_type, version.executable, version.mtime)
         put_file(draft, target, file, conditions)

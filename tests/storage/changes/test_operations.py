@@ -20,7 +20,7 @@ from aeorsync.storage.changes.operations import (
     delete,
     make_folder,
     put_file,
-    put_link,
+    put_symlink,
     rename,
     restore,
 )
@@ -43,7 +43,7 @@ from tests.support.repositories import (
 
 def link(node: Repository, path: str, target: str) -> None:
     content = Content(content_hash(target.encode()), len(target))
-    do(node, put_link, path, SymlinkState(target, content))
+    do(node, put_symlink, path, SymlinkState(target, content))
 
 
 def names(node: Repository, folder: str) -> list[str]:

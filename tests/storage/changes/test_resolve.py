@@ -12,7 +12,7 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import SymlinkState, put_link
+from aeorsync.storage.changes.operations import SymlinkState, put_symlink
 from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.past import find_past
@@ -140,7 +140,7 @@ def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
 
 def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
     put(node, "/f", b"file", base=())
-    do(node, put_link, "/f", SymlinkState("/there", node.store_bytes(b"/there")), Conditions(base=()))
+    do(node, put_symlink, "/f", SymlinkState("/there", node.store_bytes(b"/there")), Conditions(base=()))
     keep(node, "/f", "link", "loser")
     assert (winner(node, "/link").kind, winner(node, "/link").target) == (Kind.SYMLINK, "/there")
 

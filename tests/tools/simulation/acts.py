@@ -22,7 +22,7 @@ from aeorsync.storage.changes.operations import (
     delete,
     make_folder,
     put_file,
-    put_link,
+    put_symlink,
     rename,
     restore,
 )
@@ -165,7 +165,7 @@ async def _link(run: Small, at: int, path: str, number: int) -> None:
     """Somebody makes a symlink."""
     target = f"to-{number}".encode()
     link = SymlinkState(target.decode(), Content(content_hash(target), len(target)))
-    commit(run.node(at), lambda draft: put_link(draft, parse(path), link))
+    commit(run.node(at), lambda draft: put_symlink(draft, parse(path), link))
 
 
 @step("folder")
