@@ -116,7 +116,7 @@ def put_file(
         return create_file(draft, key, file, conditions.base, has_folder=has_folder)
     entry = check_preconditions(draft, path, conditions)
     old = live_versions(entry)
-    _refuse_folder(draft, path, old)
+    _reject_if_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, file.matches_version)
     if again is not None and not conditions.force_new_version:
@@ -162,7 +162,7 @@ def put_symlink(
     """Create or replace a symlink; if it already has this state, change nothing."""
     entry = check_preconditions(draft, path, conditions)
     old = live_versions(entry)
-    _refuse_folder(draft, path, old)
+    _reject_if_folder(draft, path, old)
     base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, link.matches_version)
     if again is not None and not conditions.force_new_version:
@@ -197,7 +197,7 @@ def _identity_of(
     return identity.new_identity(draft, path) if is_other else previous.created
 
 
-def _refuse_folder(draft: Draft, path: TreePath, old: VisibleVersions | None) -> None:
+def _reject_if_folder(draft: Draft, path: TreePath, old: VisibleVersions | None) -> None:
     if draft.has_inside(to_key(path)) if old is None else old.winner.kind == Kind.DIRECTORY:
         raise ConflictError(f"{path} is a folder")
 
