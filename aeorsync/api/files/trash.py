@@ -117,7 +117,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
     """Restore the entry that was most recently deleted at a path."""
     request = await call.body(RestoreRequest)
     path = paths.parse(request.path)
-    permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
+    permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
     if request.recursive:
         last = await bridge.run(_last_deleted, call.node, path)
         if last is None or last.kind == Kind.DIRECTORY:
@@ -131,7 +131,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
 
 async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
     """Fetch the data of a deleted entry, and return the operation that restores it."""
-    permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
+    permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
     last = await bridge.run(_last_deleted, call.node, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
@@ -259,7 +259,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     if not wanted:
         if exists:
             raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
-        raise operations.nothing_deleted(path)
+        raise operations.nothing_deleted_error(path)
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
         await node.member.snapshot_trees.fetch_contents(list(contents))

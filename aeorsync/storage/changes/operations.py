@@ -439,7 +439,7 @@ def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versio
     if is_taken(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
         raise ConflictError(f"{path} exists; rename or delete it first")
     if last is None or last.is_purge:
-        raise nothing_deleted(path)
+        raise nothing_deleted_error(path)
     _make_parents(draft, path)
     return draft.write(path, state_of(last, deleted=False, base=b""))
 
@@ -449,7 +449,7 @@ def last_deleted_version(entry: Entry) -> Version:
     return max(entry.versions, key=lambda version: version.rank)
 
 
-def nothing_deleted(path: TreePath) -> NotFoundError:
+def nothing_deleted_error(path: TreePath) -> NotFoundError:
     """Return the error for a path without a deleted version."""
     return NotFoundError(f"nothing was deleted at {path}")
 
