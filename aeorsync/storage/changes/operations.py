@@ -471,10 +471,10 @@ def _make_parents(draft: Draft, path: TreePath) -> None:
 
 def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: int = 0) -> None:
     created = identity.new_identity(draft, path)
-    draft.write(path, replace(new_folder(draft, mtime, closed), created=created))
+    draft.write(path, replace(new_folder_state(draft, mtime, closed), created=created))
 
 
-def new_folder(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
+def new_folder_state(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
     """Return the state of a folder that is made now."""
     kept, mtime = modes.restrict_read_bits("", closed), _or_now(draft, mtime)
     return State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)

@@ -33,7 +33,7 @@ from aeorsync.core.replication.knowledge import Knowledge, is_within
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Dot, Entry, Kind, Version, decode_entry
-from aeorsync.storage.changes.operations import new_folder
+from aeorsync.storage.changes.operations import new_folder_state
 from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, state_of
@@ -131,7 +131,7 @@ def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
 
 
 def _purged_state(draft: Draft) -> State:
-    return replace(new_folder(draft), deleted=True, base=EMPTY_CONTENT_HASH)
+    return replace(new_folder_state(draft), deleted=True, base=EMPTY_CONTENT_HASH)
 
 
 def add_seen_versions(seen: dict[int, int], keyed_entry: Trace) -> None:

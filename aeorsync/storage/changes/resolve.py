@@ -17,7 +17,7 @@ from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_only_versions
-from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder
+from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder_state
 from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
@@ -134,7 +134,7 @@ def keep_both(
     others = [one for one in sides if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
     copies = list(_save_copies(draft, path, saved, name, access))
-    state = new_folder(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
+    state = new_folder_state(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
     key, version = to_key(path), draft.write(path, state)
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
