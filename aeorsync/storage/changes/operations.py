@@ -131,7 +131,7 @@ def put_file(
         content=file.content,
         content_type=file.stored_type(previous),
         executable=executable if file.executable is None else file.executable,
-        mtime=_or_now(draft, file.mtime),
+        mtime=_mtime_or_now(draft, file.mtime),
         created=_identity_of(draft, path, file, previous, base),
         base=edited_content_hash(entry, base),
     )
@@ -173,7 +173,7 @@ def put_symlink(
         kind=Kind.SYMLINK,
         content=link.content,
         target=link.target,
-        mtime=_or_now(draft, link.mtime),
+        mtime=_mtime_or_now(draft, link.mtime),
         created=_identity_of(draft, path, link, previous, base),
         base=edited_content_hash(entry, base),
     )
@@ -476,11 +476,11 @@ def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed
 
 def new_folder_state(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
     """Return the state of a folder that is made now."""
-    kept, mtime = modes.restrict_read_bits("", closed), _or_now(draft, mtime)
+    kept, mtime = modes.restrict_read_bits("", closed), _mtime_or_now(draft, mtime)
     return State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)
 
 
-def _or_now(draft: Draft, mtime: int | None) -> int:
+def _mtime_or_now(draft: Draft, mtime: int | None) -> int:
     return draft.now_ms * 1_000_000 if mtime is None else mtime
 
 
