@@ -35,7 +35,7 @@ from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, CorruptError, OverloadedError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import FileState, delete_one, put_file
+from aeorsync.storage.changes.operations import FileState, delete_entry, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.past import past_versions
@@ -223,7 +223,7 @@ def _make_write_edit(
 def _delete(record: RecordFile, draft: Draft) -> None:
     # Keep the file if someone has changed it since it was read.
     if draft.entry(to_key(record.path)) == record.entry:
-        delete_one(draft, record.path, _seen_context(record))
+        delete_entry(draft, record.path, _seen_context(record))
 
 
 def _apply_edits(edits: Sequence[Edit], draft: Draft) -> None:

@@ -30,7 +30,7 @@ from aeorsync.storage.changes.operations import (
     FileState,
     SymlinkState,
     create_file,
-    delete_one,
+    delete_entry,
     make_folder,
     put_file,
     put_symlink,
@@ -155,7 +155,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
             if has_visible_entries(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
         _reject_stale_base(batch, visible, base, path)
-        version = delete_one(draft, path, base)
+        version = delete_entry(draft, path, base)
         if version is None:
             left = draft.live(path)
             return Done(path, is_conflict=left is not None and bool(left.losers))

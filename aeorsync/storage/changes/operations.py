@@ -248,9 +248,9 @@ def delete(
         raise not_found_error(path)
     for one in reversed(inside):
         base = extend_base(draft, one, bases.get(one), deletes=True) if bases else None
-        delete_one(draft, one, base)
+        delete_entry(draft, one, base)
     if visible is not None:
-        delete_one(draft, path, extend_base(draft, path, conditions.base, deletes=True))
+        delete_entry(draft, path, extend_base(draft, path, conditions.base, deletes=True))
     return _kind(visible)
 
 
@@ -484,7 +484,7 @@ def _mtime_or_now(draft: Draft, mtime: int | None) -> int:
     return draft.now_ms * 1_000_000 if mtime is None else mtime
 
 
-def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
+def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
     """Delete the live entry at a path, but nothing below it.
 
     Versions that ``base`` does not cover remain (see `keep_only_versions`). None covers all versions.
@@ -526,7 +526,7 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         is_emptied = bool(visible.losers) and version.content.hash == EMPTY_CONTENT_HASH
         state = state_of(version, base=EMPTY_CONTENT_HASH if is_emptied else b"", created=created)
         draft.write(target, state if saved is None else _with_mode_of(saved, state), context)
-    delete_one(draft, source, None)
+    delete_entry(draft, source, None)
 
 
 def _with_mode_of(saved: Version, state: State) -> State:

@@ -55,7 +55,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
         source, goal = TreePath(f"{store}/{name}"), TreePath(f"{target}/{name}")
         operations.rename(draft, source, goal, access=access, replaces=True)
     if old is not None:
-        operations.delete_one(draft, store, None)
+        operations.delete_entry(draft, store, None)
 
 
 def run(draft: Draft, changes: Batch) -> Outcome:

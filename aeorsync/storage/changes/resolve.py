@@ -17,7 +17,7 @@ from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_only_versions
-from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder_state
+from aeorsync.storage.changes.operations import delete_entry, make_folder, new_folder_state
 from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
@@ -247,6 +247,6 @@ def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -
         if visible is None:
             continue
         if visible.winner.id == version_id and not visible.losers and access.may(path, Op.CREATE):
-            delete_one(draft, path, None)
+            delete_entry(draft, path, None)
         elif access.may_know_exists(path):
             yield Copy(path, visible.winner)

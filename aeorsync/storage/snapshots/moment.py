@@ -34,7 +34,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import ConflictError, CorruptError
-from aeorsync.storage.changes.operations import delete_one, make_folder
+from aeorsync.storage.changes.operations import delete_entry, make_folder
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
@@ -407,7 +407,7 @@ def _remove(draft: Draft, then: PathDifference, access: Access, when_ms: int) ->
         if not was.issuperset(draft.inside(path)):
             return
     if kind:
-        delete_one(draft, path, None)
+        delete_entry(draft, path, None)
 
 
 class Deletion(NamedTuple):

@@ -151,7 +151,7 @@ def test_edit_is_saved_as_a_copy_only_if_the_deletion_is_picked(
 ) -> None:
     first = put(node, "/f", b"first")
     put(node, "/f", b"edited")
-    do(node, operations.delete_one, "/f", first.context)
+    do(node, operations.delete_entry, "/f", first.context)
     assert keep(node, "/f", "g", pick) == copies
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
@@ -185,7 +185,7 @@ WAYS = {
     "loser": lambda node: do(node, resolve, "/f", "loser"),
     "keep both": lambda node: do(node, keep_both, "/f", "g")[0],
     "combine": lambda node: put(node, "/f", b"ours and theirs"),
-    "delete": lambda node: do(node, operations.delete_one, "/f", None),
+    "delete": lambda node: do(node, operations.delete_entry, "/f", None),
     "give up": lambda node: do(node, give_up, "/f", sides(node)[1].id),
 }
 
