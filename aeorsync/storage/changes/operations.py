@@ -318,7 +318,7 @@ def move_entries(
         if (here := draft.live(source)) is not None
     ]
     for move, following in zip(moves, (*inside, ROOT), strict=True):
-        _move_one(draft, move, seen if move.source == path else None)
+        _move_entry(draft, move, seen if move.source == path else None)
         if has_hidden or is_inside(following, move.source):
             # A path that was both a file and a folder is also both at the destination.
             draft.may_collide(move.target)
@@ -503,7 +503,7 @@ def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version |
     return draft.write(path, state, base)
 
 
-def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
+def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     source, target = move.source, move.target
     entry, visible = draft.entry(to_key(source)), draft.live(source)
     if entry is None or visible is None:
