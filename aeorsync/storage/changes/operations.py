@@ -427,7 +427,7 @@ def _copy_all(
     for source, version in sources.items():
         target = TreePath(to + source[len(path) :])
         require_copy(draft, source, target, access)
-        _copy_one(draft, version, target, conditions if source == path else NO_CONDITIONS)
+        _copy_entry(draft, version, target, conditions if source == path else NO_CONDITIONS)
         made.append(target)
     return made
 
@@ -538,7 +538,7 @@ def _with_mode_of(saved: Version, state: State) -> State:
     return replace(state, content_type=content_type, executable=executable)
 
 
-def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Conditions) -> None:
+def _copy_entry(draft: Draft, version: Version, target: TreePath, conditions: Conditions) -> None:
     if version.kind == Kind.DIRECTORY:
         make_folder(draft, target, closed=version.restricted_read_bits)
     elif version.kind == Kind.SYMLINK:
