@@ -525,11 +525,11 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         # conflict.
         is_emptied = bool(visible.losers) and version.content.hash == EMPTY_CONTENT_HASH
         state = state_of(version, base=EMPTY_CONTENT_HASH if is_emptied else b"", created=created)
-        draft.write(target, state if saved is None else _with_mode_of(saved, state), context)
+        draft.write(target, state if saved is None else _inherit_permissions(saved, state), context)
     delete_entry(draft, source, None)
 
 
-def _with_mode_of(saved: Version, state: State) -> State:
+def _inherit_permissions(saved: Version, state: State) -> State:
     """Return the state of a temporary file with the permission bits of the file that it saves."""
     if state.kind != Kind.FILE:
         return state
