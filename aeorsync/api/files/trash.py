@@ -51,7 +51,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.operations import DeletedPath, deleted_with
+from aeorsync.storage.changes.operations import DeletedPath, list_deleted_together
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_target
@@ -297,7 +297,7 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         refuse_restore(view, path)
-        return deleted_with(view, path), visible is not None and access.may_list(path)
+        return list_deleted_together(view, path), visible is not None and access.may_list(path)
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:

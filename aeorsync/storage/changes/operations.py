@@ -548,7 +548,7 @@ def _copy_entry(draft: Draft, version: Version, target: TreePath, conditions: Co
         put_file(draft, target, file, conditions)
 
 
-def deleted_with(view: View, path: TreePath) -> list[DeletedPath]:
+def list_deleted_together(view: View, path: TreePath) -> list[DeletedPath]:
     """Return the latest deletion at and below a path, with folders before their contents.
 
     `core.deletion_series` defines which deletions count as one. Earlier deletions in the folder
