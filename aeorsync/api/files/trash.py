@@ -140,7 +140,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
 
     def operation(draft: Draft) -> Version:
         require_new(draft, path, call.caller.access)
-        version = operations.restore(draft, path, call.caller.access)
+        version = operations.undelete(draft, path, call.caller.access)
         if not (is_marker_type(version.media_type) and private_root(draft.view, path) == path):
             refuse_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
@@ -347,6 +347,6 @@ def _restore_entry(draft: Draft, deleted: DeletedPath, access: rules.Access) -> 
     ):
         return False  # another client changed it meanwhile
     with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
-        operations.restore(draft, path, access)
+        operations.undelete(draft, path, access)
         return True
     return False

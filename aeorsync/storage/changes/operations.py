@@ -432,7 +432,7 @@ def _copy_all(
     return made
 
 
-def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Version:
+def undelete(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Version:
     """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
     last = None if entry is None else last_deleted_version(entry)
@@ -445,7 +445,7 @@ def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versio
 
 
 def last_deleted_version(entry: Entry) -> Version:
-    """Return the version of a deleted path that `restore` brings back."""
+    """Return the version of a deleted path that `undelete` brings back."""
     return max(entry.versions, key=lambda version: version.rank)
 
 

@@ -22,7 +22,7 @@ from aeorsync.storage.changes.operations import (
     put_file,
     put_symlink,
     rename,
-    restore,
+    undelete,
 )
 from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
@@ -93,7 +93,7 @@ def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(
     assert get(node, "/a") is None
     with node.view() as view:
         assert ([key for key, _ in view.tombstones()], list(view.walk())) == ([b"a"], [])
-    do(node, restore, "/a")
+    do(node, undelete, "/a")
     assert get(node, "/a") == b"x"
     do(node, delete, "/a")
     put(node, "/a", b"x")
@@ -149,8 +149,8 @@ REFUSED = {
     "copy into itself": (BadRequestError, "itself", copy, "/d", "/d"),
     "copy too far down": (BadRequestError, "longer than", copy, "/d", LONG),
     "copy over its folder": (BadRequestError, "that it is in", COPY_OVER, "/d/a", "/d"),
-    "restore of nothing": (NotFoundError, "nothing was deleted", restore, "/none"),
-    "restore of what is live": (ConflictError, "exists", restore, "/other"),
+    "restore of nothing": (NotFoundError, "nothing was deleted", undelete, "/none"),
+    "restore of what is live": (ConflictError, "exists", undelete, "/other"),
     **{
         f"{settle.__name__} of {path}": (NotFoundError, "no conflict", settle, path, "winner")
         for settle in (resolve, keep_both)

@@ -9,7 +9,7 @@ from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
-from aeorsync.storage.changes.operations import delete, rename, restore
+from aeorsync.storage.changes.operations import delete, rename, undelete
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.past import (
     MAX_PER_MINUTE,
@@ -81,7 +81,7 @@ def test_what_is_replaced_by_a_move_or_by_a_new_file_after_a_deletion_is_kept(no
         assert past(node) == {b"under the move": "deleted"}
         clock.now += HOUR_MS
     do(node, delete, "/f")
-    do(node, restore, "/f")
+    do(node, undelete, "/f")
     assert get(node, "/f") == b"moved"
     assert past(node) == {b"under the move": "deleted", b"moved": "deleted"}
 

@@ -15,7 +15,7 @@ from aeorsync.core.chunks import manifest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import join
 from aeorsync.errors import BusyError, CorruptError, UnavailableError
-from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, restore
+from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, undelete
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.maintenance import collector, marking
@@ -223,12 +223,12 @@ def test_deleted_file_is_restorable_until_deleted_files_are_collected(
     put(node, "/a", noise(100_000))
     remove(node, "/a")
     assert collect(node, clock).freed_bytes == 0
-    do(node, restore, "/a")
+    do(node, undelete, "/a")
     assert get(node, "/a") == noise(100_000)
     remove(node, "/a")
     assert collect(node, clock, deleted=True).freed_bytes > 100_000
     with pytest.raises(UnavailableError, match="collected as garbage"):
-        do(node, restore, "/a")
+        do(node, undelete, "/a")
 
 
 def test_the_losers_of_a_conflict_stay(node: Repository, clock: FakeClock) -> None:

@@ -134,7 +134,7 @@ def test_purge_leaves_no_trace_on_disk_and_nothing_to_restore(
     assert in_snapshot(here).keys() == {f"/docs/{number}" for number in range(100)}
     assert len(files(here)) == 101
     with pytest.raises(NotFoundError, match="nothing was deleted"):
-        do(here, operations.restore, PATH)
+        do(here, operations.undelete, PATH)
     with pytest.raises(NotFoundError):
         survey(here, PATH)
 

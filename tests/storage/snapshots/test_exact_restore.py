@@ -145,7 +145,7 @@ class World:
         do(node, operations.delete, path, conditions=Conditions(base=base))
 
     def do_undelete(self, node: Repository) -> None:
-        do(node, operations.restore, self.pick(FILES + DIRECTORIES))
+        do(node, operations.undelete, self.pick(FILES + DIRECTORIES))
 
     def do_rename(self, node: Repository) -> None:
         do(node, operations.rename, *self.pair(), replaces=True)

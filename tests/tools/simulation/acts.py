@@ -24,7 +24,7 @@ from aeorsync.storage.changes.operations import (
     put_file,
     put_symlink,
     rename,
-    restore,
+    undelete,
 )
 from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
 from aeorsync.storage.commit.draft import Draft
@@ -214,7 +214,7 @@ async def _undelete(run: Small, at: int, path: str) -> None:
         entry is not None
         and not node.repository.lacking([visible_versions(entry).winner.content])[0]
     ):
-        commit(node, lambda draft: restore(draft, parse(path)))
+        commit(node, lambda draft: undelete(draft, parse(path)))
 
 
 @step("resolve")

@@ -41,7 +41,7 @@ from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_en
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
 from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import quiet
-from aeorsync.storage.changes.operations import last_deleted_version, restore
+from aeorsync.storage.changes.operations import last_deleted_version, undelete
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
@@ -634,4 +634,4 @@ async def _undelete(run: Placed, at: int, path: str) -> None:
     content = last_deleted_version(entry).content
     await SnapshotTreeFetcher(node.repository, node.source).fetch_contents([content])
     if not node.repository.lacking([content])[0]:
-        commit(node, lambda draft: restore(draft, parse(path)))
+        commit(node, lambda draft: undelete(draft, parse(path)))
