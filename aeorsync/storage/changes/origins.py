@@ -33,7 +33,7 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
     base: Vector | None = None  # the versions of a file that the client had seen at the source
 
 
-def run(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[Origin]) -> Outcome:
+def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[Origin]) -> Outcome:
     """Call `private_moves.run` and apply the origins of the batch's paths."""
     if not origins:
         return private_moves.run(draft, changes)
