@@ -71,7 +71,7 @@ from aeorsync.storage.changes.batch import (
     error_path,
 )
 from aeorsync.storage.changes.operations import FileState, SymlinkState
-from aeorsync.storage.changes.origins import Origin
+from aeorsync.storage.changes.origins import PathOrigin
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken
 from aeorsync.storage.repository import Repository
@@ -376,9 +376,9 @@ def build_change_batch(
     )
 
 
-def _validate_origins(node: Node, request: CommitRequest) -> list[Origin]:
+def _validate_origins(node: Node, request: CommitRequest) -> list[PathOrigin]:
     """Validate the origins. A path has at most one, and is the source of at most one."""
-    found: dict[TreePath, Origin] = {}
+    found: dict[TreePath, PathOrigin] = {}
     sources: set[TreePath] = set()
     for item in request.origins:
         with error_path(item.path):
@@ -391,7 +391,7 @@ def _validate_origins(node: Node, request: CommitRequest) -> list[Origin]:
                 sources.add(source)
                 with suppress(BadRequestError):  # without a valid base, the move is not trusted
                     base = etag_headers.base_vector(node, source, item.base or "")
-            found[path] = Origin(path, source, base)
+            found[path] = PathOrigin(path, source, base)
     return list(found.values())
 
 
@@ -569,7 +569,7 @@ class _CommitOperation:
     positions: FeedPositions
     request: CommitRequest
     changes: Batch
-    origins: Sequence[Origin]
+    origins: Sequence[PathOrigin]
     # The draft of the commit, if the client's position was that revision and the new ETags cover
     # all versions at their paths. Otherwise None.
     draft: Draft | None = None

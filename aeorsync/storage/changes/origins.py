@@ -1,6 +1,6 @@
 """Assigns identities to the changes of a commit, as reported by a synced folder.
 
-A synced folder sends a rename as a deletion and a new path. An `Origin` states that both are the
+A synced folder sends a rename as a deletion and a new path. An `PathOrigin` states that both are the
 same entry, or that the entry under an existing name is new. Origins do not affect the content that
 is written.
 
@@ -25,7 +25,7 @@ from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
 from aeorsync.storage.tree.move_records import Move
 
 
-class Origin(msgspec.Struct, frozen=True, gc=False):
+class PathOrigin(msgspec.Struct, frozen=True, gc=False):
     """The source of the entry that is at a path after a commit."""
 
     path: TreePath
@@ -33,7 +33,7 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
     base: Vector | None = None  # the versions of a file that the client had seen at the source
 
 
-def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[Origin]) -> Outcome:
+def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]) -> Outcome:
     """Call `private_moves.run` and apply the origins of the batch's paths."""
     if not origins:
         return private_moves.run(draft, changes)
@@ -62,7 +62,7 @@ def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, chang
 
 
 def _file_moves(
-    draft: Draft, origins: Sequence[Origin], puts: Mapping[TreePath, PutChange], access: Access
+    draft: Draft, origins: Sequence[PathOrigin], puts: Mapping[TreePath, PutChange], access: Access
 ) -> Iterator[Move]:
     """Yield the accepted moves of files and symlinks."""
     for origin in origins:
@@ -77,7 +77,7 @@ def _file_moves(
 
 
 def _directory_moves(
-    draft: Draft, origins: Sequence[Origin], file_moves: Sequence[Move], changes: Batch
+    draft: Draft, origins: Sequence[PathOrigin], file_moves: Sequence[Move], changes: Batch
 ) -> Iterator[Move]:
     """Yield the accepted moves of directories.
 
