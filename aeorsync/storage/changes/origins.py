@@ -87,7 +87,7 @@ def _directory_moves(
     """
     if not any(origin.source for origin in origins):
         return
-    carried = {pair for move in file_moves for pair in _directories_of(move)}
+    carried = {pair for move in file_moves for pair in _implied_directory_moves(move)}
     made = {folder.path for folder in changes.folders}
     filled = {above for put in changes.puts for above in ancestors(put.path)}
     for origin in origins:
@@ -102,7 +102,7 @@ def _directory_moves(
             yield identity.plan_move(draft, source, visible.winner, target)
 
 
-def _directories_of(move: Move) -> Iterator[tuple[TreePath, TreePath]]:
+def _implied_directory_moves(move: Move) -> Iterator[tuple[TreePath, TreePath]]:
     """Yield the pairs of directories whose rename would explain the move of a file."""
     source, target = move.source, move.target
     while source != target and name(source) == name(target):
