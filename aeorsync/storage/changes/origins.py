@@ -55,7 +55,7 @@ def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, chang
     for move in moved:
         if move.target not in puts:
             _set_identity(draft, move.target, move.target_created)
-    moves.finish_moves(draft, links, [move for move in moved if _has_arrived(draft, move)])
+    moves.finish_moves(draft, links, [move for move in moved if _is_move_applied(draft, move)])
     for path in replaced:
         links.suspend_inside(draft, path, access)
     return outcome
@@ -139,6 +139,6 @@ def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterato
             yield put
 
 
-def _has_arrived(draft: Draft, move: Move) -> bool:
+def _is_move_applied(draft: Draft, move: Move) -> bool:
     visible = draft.live(move.target)
     return visible is not None and visible.winner.created == move.target_created
