@@ -52,7 +52,7 @@ from aeorsync.errors import (
 )
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_new
+from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_create
 from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
@@ -231,7 +231,7 @@ async def make_folder(call: Call) -> Response:
         if is_taken(draft, path, call.caller.access, Kind.DIRECTORY):
             raise MethodError("MKCOL", _ON_FOLDERS)
         require_folder_above(draft, path)
-        require_new(draft, path, call.caller.access)
+        require_create(draft, path, call.caller.access)
         operations.make_folder(draft, path)
 
     reply = await call.commit(

@@ -63,7 +63,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import moves, operations
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
-from aeorsync.storage.changes.permissions import require_new
+from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -234,7 +234,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
         existing = draft.live(path)
         is_folder = existing is not None and existing.winner.kind == Kind.DIRECTORY
         if not (is_folder and access.may_list(path)):
-            require_new(draft, path, access)
+            require_create(draft, path, access)
         return operations.make_folder(draft, path)
 
     return await call.commit(

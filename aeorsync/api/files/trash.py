@@ -52,7 +52,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.operations import DeletedPath, list_deleted_together
-from aeorsync.storage.changes.permissions import require_new
+from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_target
 from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, refuse_restore
@@ -139,7 +139,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     held = await with_recovery(call.node, _verify_restorable, call.node, path)
 
     def operation(draft: Draft) -> Version:
-        require_new(draft, path, call.caller.access)
+        require_create(draft, path, call.caller.access)
         version = operations.undelete(draft, path, call.caller.access)
         if not (is_marker_type(version.media_type) and private_root(draft.view, path) == path):
             refuse_restore(draft.view, path)  # a marker file may follow its store

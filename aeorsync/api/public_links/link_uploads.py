@@ -54,7 +54,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.changes.permissions import require_new
+from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.public_links import LinkUse, check_link_limits, is_shared_item
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
@@ -186,7 +186,7 @@ class _AddFile:
             made += draft.live(path) is None
         # Removing dots or adding a number may have made the name invalid.
         path = self.path = paths.parse(_unused_path(draft, path, name))
-        require_new(draft, path, link_visit.call.caller.access)
+        require_create(draft, path, link_visit.call.caller.access)
         file = self._file()
         put_file(draft, path, file)
         node, size = link_visit.call.node, file.content.size

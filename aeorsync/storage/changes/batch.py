@@ -35,7 +35,7 @@ from aeorsync.storage.changes.operations import (
     put_file,
     put_symlink,
 )
-from aeorsync.storage.changes.permissions import has_visible_entries, require_new, require_put
+from aeorsync.storage.changes.permissions import has_visible_entries, require_create, require_put
 from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions
@@ -181,7 +181,7 @@ def _make_folder(draft: Draft, batch: Batch, change: FolderChange) -> Done:
     path = change.path
     with error_path(path):
         if draft.live(path) is None or not batch.access.may_list(path):
-            require_new(draft, path, batch.access)
+            require_create(draft, path, batch.access)
         is_new = make_folder(draft, path, change.mtime, change.closed)
         visible = draft.live(path)
         return Done(path, visible.winner if is_new and visible is not None else None)

@@ -27,7 +27,7 @@ def require_put(draft: Draft, path: TreePath, access: Access) -> None:
         _require_permission(draft, path, access, op)
 
 
-def require_new(draft: Draft, path: TreePath, access: Access) -> None:
+def require_create(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may create a path."""
     if not access.is_unrestricted:
         _require_permission(draft, path, access, Op.CREATE)
@@ -75,7 +75,7 @@ def require_move(draft: Draft, source: TreePath, target: TreePath, access: Acces
     """Check that the client may create the target, and cannot read more after the move."""
     if access.may(target, Op.READ) and not access.may(source, Op.READ):
         raise not_found_error(source)
-    require_new(draft, target, access)
+    require_create(draft, target, access)
 
 
 def require_copy(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
