@@ -52,7 +52,7 @@ from aeorsync.errors import (
 )
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_create
+from aeorsync.storage.changes.permissions import has_visible_entries, is_path_occupied, require_create
 from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
@@ -228,7 +228,7 @@ async def make_folder(call: Call) -> Response:
     path = await run_limited(call, partial(_check_mkcol, call))
 
     def operation(draft: Draft) -> None:
-        if is_taken(draft, path, call.caller.access, Kind.DIRECTORY):
+        if is_path_occupied(draft, path, call.caller.access, Kind.DIRECTORY):
             raise MethodError("MKCOL", _ON_FOLDERS)
         require_folder_above(draft, path)
         require_create(draft, path, call.caller.access)

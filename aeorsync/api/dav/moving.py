@@ -42,7 +42,7 @@ from aeorsync.errors import BadRequestError, DeniedError, PreconditionError
 from aeorsync.storage.changes import moves, operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState
-from aeorsync.storage.changes.permissions import is_taken, require_put
+from aeorsync.storage.changes.permissions import is_path_occupied, require_put
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_leaf
 
@@ -203,7 +203,7 @@ class _Transfer:
         if conflict_copy is not None:
             source = content = VisibleVersions(conflict_copy.version)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
-        is_there = is_taken(draft, self.to, access, kind)
+        is_there = is_path_occupied(draft, self.to, access, kind)
         if is_there and not self.replaces:
             raise PreconditionError(f"{self.to} exists already; nothing was changed")
         require_folder_above(draft, self.to)

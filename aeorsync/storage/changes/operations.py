@@ -39,7 +39,7 @@ from aeorsync.storage.changes.conditions import (
 from aeorsync.storage.changes.keep_rest import delete_seen_versions, extend_base, is_already_deleted
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
-    is_taken,
+    is_path_occupied,
     permitted_paths,
     require_copy,
     require_move,
@@ -352,7 +352,7 @@ def _clear_destination(
     hidden from the client remain. Raises `NotFoundError` if the client may not replace the
     destination.
     """
-    if not is_taken(draft, path, access, kind):
+    if not is_path_occupied(draft, path, access, kind):
         return
     if replaces:
         are_leaves = is_leaf(draft.live(path)) and kind != Kind.DIRECTORY
@@ -362,7 +362,7 @@ def _clear_destination(
         if not access.may(path, Op.DELETE):
             raise not_found_error(path)
         delete(draft, path, recursive=True, access=access)
-    if is_taken(draft, path, access, kind):
+    if is_path_occupied(draft, path, access, kind):
         raise ConflictError(f"{path} exists already")
 
 
@@ -436,7 +436,7 @@ def undelete(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versi
     """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
     last = None if entry is None else last_deleted_version(entry)
-    if is_taken(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
+    if is_path_occupied(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
         raise ConflictError(f"{path} exists; rename or delete it first")
     if last is None or last.is_purge:
         raise nothing_deleted_error(path)

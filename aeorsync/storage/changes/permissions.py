@@ -41,7 +41,7 @@ def _require_permission(draft: Draft, path: TreePath, access: Access, op: Op) ->
             raise not_found_error(path)
 
 
-def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
+def is_path_occupied(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
     """Whether an entry at or below a path prevents creating an entry of this kind there.
 
     Hidden entries below the path block a new file or symlink, but not a new folder.

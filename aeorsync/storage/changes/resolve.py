@@ -18,7 +18,7 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_only_versions
 from aeorsync.storage.changes.operations import delete_entry, make_folder, new_folder_state
-from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_move
+from aeorsync.storage.changes.permissions import has_visible_entries, is_path_occupied, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
@@ -182,7 +182,7 @@ class _UsedNames(msgspec.Struct, frozen=True):
     access: Access
 
     def __contains__(self, name: object) -> bool:
-        return is_taken(self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE)
+        return is_path_occupied(self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE)
 
 
 def _build_sibling_path(path: TreePath, name: str) -> TreePath:
