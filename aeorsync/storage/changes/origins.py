@@ -34,9 +34,9 @@ class PathOrigin(msgspec.Struct, frozen=True, gc=False):
 
 
 def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]) -> Outcome:
-    """Call `private_moves.run` and apply the origins of the batch's paths."""
+    """Call `private_moves.apply_batch_moving_stores` and apply the origins of the batch's paths."""
     if not origins:
-        return private_moves.run(draft, changes)
+        return private_moves.apply_batch_moving_stores(draft, changes)
     access, puts = changes.access, {put.path: put for put in changes.puts}
     of_files = [one for one in origins if one.path in puts]
     of_directories = [one for one in origins if one.path not in puts]
@@ -49,7 +49,7 @@ def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, chang
     # is new.
     for path in replaced:
         _set_identity(draft, path, identity.new_identity(draft, path))
-    outcome = private_moves.run(
+    outcome = private_moves.apply_batch_moving_stores(
         draft, replace(changes, puts=list(_with_identities(changes, created)))
     )
     for move in moved:

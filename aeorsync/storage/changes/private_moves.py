@@ -58,7 +58,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
         operations.delete_entry(draft, store, None)
 
 
-def run(draft: Draft, changes: Batch) -> Outcome:
+def apply_batch_moving_stores(draft: Draft, changes: Batch) -> Outcome:
     """Call `batch.apply_batch`, and move the stores of the marker files that the batch moves."""
     moves = _find_moved_markers(draft, changes)
     if not moves:
