@@ -118,14 +118,14 @@ def _match_moved_paths(
     for count in range(_COMPARED_NAMES, -1, -1):
         waiting: dict[tuple[int | None, tuple[str, ...]], list[TreePath]] = {}
         for new in sorted(targets.keys() - moves.values(), reverse=True):
-            waiting.setdefault((targets[new], _last_names(new, count)), []).append(new)
+            waiting.setdefault((targets[new], _trailing_components(new, count)), []).append(new)
         for old in sorted(sources.keys() - moves.keys()):
-            if alike := waiting.get((sources[old], _last_names(old, count))):
+            if alike := waiting.get((sources[old], _trailing_components(old, count))):
                 moves[old] = alike.pop()
     return moves
 
 
-def _last_names(path: TreePath, count: int) -> tuple[str, ...]:
+def _trailing_components(path: TreePath, count: int) -> tuple[str, ...]:
     return tuple(path.rsplit("/", count)[1:])
 
 
