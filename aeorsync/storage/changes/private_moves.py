@@ -68,7 +68,7 @@ def apply_batch_moving_stores(draft: Draft, changes: Batch) -> Outcome:
     early = [one for one in changes.deletes if one.path not in holding]
     late = [one for one in changes.deletes if one.path in holding]
     targets = set(moves.values())
-    puts = [_as_marker(put) if put.path in targets else put for put in changes.puts]
+    puts = [_with_marker_type(put) if put.path in targets else put for put in changes.puts]
     outcome = batch.apply_batch(draft, replace(changes, deletes=early, puts=puts))
     for root, to in moves.items():
         with error_path(to):
@@ -129,7 +129,7 @@ def _trailing_components(path: TreePath, count: int) -> tuple[str, ...]:
     return tuple(path.rsplit("/", count)[1:])
 
 
-def _as_marker(put: PutChange) -> PutChange:
+def _with_marker_type(put: PutChange) -> PutChange:
     """Give a file the media type of a marker file; a synced folder does not send media types."""
     if not isinstance(put.state, FileState):
         return put
