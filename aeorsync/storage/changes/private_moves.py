@@ -33,7 +33,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
 
     Raises `ConflictError` if the store cannot be moved as a whole.
     """
-    if not (_is_marker(draft, to) and _has_keys(draft, root)) or draft.live(root) is not None:
+    if not (_is_marker(draft, to) and _has_kdf_file(draft, root)) or draft.live(root) is not None:
         return
     store, target = private_store_path(root), private_store_path(to)
     inside = [from_key(key) for key in draft.inside(store)]
@@ -91,7 +91,7 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
         for one in changes.deletes
         if (visible := draft.live(one.path)) is not None
         and is_marker_type(visible.winner.media_type)
-        and _has_keys(draft, one.path)
+        and _has_kdf_file(draft, one.path)
     }
     if not markers:
         return {}
@@ -101,7 +101,7 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
         for put in changes.puts
         if isinstance(put.state, FileState)
         and put.state.content.hash in hashes
-        and not _has_keys(draft, put.path)
+        and not _has_kdf_file(draft, put.path)
     }
     moves = _match_moved_paths({path: version.mtime for path, version in markers.items()}, targets)
     return moves | _match_moved_paths(
@@ -145,5 +145,5 @@ def _is_marker(draft: Draft, path: TreePath) -> bool:
     return visible is not None and is_marker_type(visible.winner.media_type)
 
 
-def _has_keys(draft: Draft, root: TreePath) -> bool:
+def _has_kdf_file(draft: Draft, root: TreePath) -> bool:
     return draft.live(TreePath(f"{private_store_path(root)}/{KDF}")) is not None
