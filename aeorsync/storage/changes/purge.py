@@ -41,7 +41,7 @@ from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import FORKS, HISTORY_PREFIXES, REPLACED
 from aeorsync.storage.tree.views import View, below
 
-Trace: TypeAlias = tuple[bytes, Entry]
+KeyedEntry: TypeAlias = tuple[bytes, Entry]
 """A tree key and its entry."""
 Current: TypeAlias = AbstractSet[Dot] | None
 """The versions that a purge of old versions preserves, or None for a full purge."""
@@ -93,7 +93,7 @@ def purge_old_versions(
     return known, current
 
 
-def live_contents(found: Iterable[Trace]) -> set[bytes]:
+def live_contents(found: Iterable[KeyedEntry]) -> set[bytes]:
     """Return the content hashes of visible live files and of all sides of open conflicts."""
     contents: set[bytes] = set()
     for key, entry in found:
@@ -134,7 +134,7 @@ def _purged_state(draft: Draft) -> State:
     return replace(new_folder_state(draft), deleted=True, base=EMPTY_CONTENT_HASH)
 
 
-def add_seen_versions(seen: dict[int, int], keyed_entry: Trace) -> None:
+def add_seen_versions(seen: dict[int, int], keyed_entry: KeyedEntry) -> None:
     """Add the versions of a trace, and all that their authors had seen, to a vector.
 
     History records have their own dots. Those dots are ignored, because they may be later than an
@@ -148,7 +148,7 @@ def add_seen_versions(seen: dict[int, int], keyed_entry: Trace) -> None:
         seen[incarnation] = max(n, seen.get(incarnation, 0))
 
 
-def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
+def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield all entries of one tree that relate to a path.
 
         /a                                             the path and its contents
@@ -170,7 +170,7 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
             yield key, decode_entry(data)
 
 
-def traces_in(view: View, path: TreePath) -> Iterator[Trace]:
+def traces_in(view: View, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield the entries that relate to a path from both trees of a view."""
     for root in (view.head.root, view.head.graves):
         yield from traces(root, view.cache.read, path)
@@ -192,7 +192,7 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_any(keyed_entry: Trace, seen: Mapping[int, int], current: Current = None) -> bool:
+def has_any(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: Current = None) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.

@@ -21,7 +21,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.changes.purge import (
-    Trace,
+    KeyedEntry,
     has_any,
     late_deletions,
     purge_late_deletions,
@@ -57,7 +57,7 @@ Record: TypeAlias = Snapshot | Fork
 class _Remnants(NamedTuple):
     """The data of a purged path that remains on this node."""
 
-    past: Sequence[Trace]  # its retained history
+    past: Sequence[KeyedEntry]  # its retained history
     deleted: Sequence[bytes]  # keys deleted by a client that was unaware of the purge
     records: Sequence[Record]  # snapshots and forks that contain the path
     awaited: str  # what this node is waiting for; empty if nothing
@@ -131,7 +131,7 @@ class PurgeWorker:
         return [one for one in found if any(one.left.get(node) != "" for node in nodes)]
 
     def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
-        past: list[Trace] = []
+        past: list[KeyedEntry] = []
         deleted: list[bytes] = []
         awaited = ""
         # The deletions were written before the purge record. Once this node has them, any live

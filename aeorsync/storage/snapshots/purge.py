@@ -15,7 +15,7 @@ from aeorsync.core.versions import Dot, Entry, Kind, decode_entry, encode_entry
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.purge import (
     Current,
-    Trace,
+    KeyedEntry,
     add_seen_versions,
     dot_of,
     has_any,
@@ -61,7 +61,7 @@ class _Findings:
         self.known: set[tuple[bytes, bytes]] = set()  # keys of paths, with content hashes
         self._staying = staying
 
-    def add(self, found: Iterator[Trace], equal: dict[Dot, bytes]) -> bool:
+    def add(self, found: Iterator[KeyedEntry], equal: dict[Dot, bytes]) -> bool:
         """Add traces and return whether a purge removes any. Kept versions go to ``equal``."""
         is_any = False
         for key, entry in found:
