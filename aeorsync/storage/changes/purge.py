@@ -16,7 +16,7 @@ that has not received the purge yet, is new and remains. A deletion made on such
 however, and still holds the purged content (`late_deletions`).
 
 A purge of *old versions* preserves live versions, all directories, and the records of moves and
-arrivals. Besides the vector, it lists the dots of the preserved versions (`Current`), so that they
+arrivals. Besides the vector, it lists the dots of the preserved versions (`PreservedVersions`), so that they
 are retained as usual when they are replaced later.
 """
 
@@ -43,7 +43,7 @@ from aeorsync.storage.tree.views import View, below
 
 KeyedEntry: TypeAlias = tuple[bytes, Entry]
 """A tree key and its entry."""
-Current: TypeAlias = AbstractSet[Dot] | None
+PreservedVersions: TypeAlias = AbstractSet[Dot] | None
 """The versions that a purge of old versions preserves, or None for a full purge."""
 _ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
@@ -192,7 +192,7 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_any(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: Current = None) -> bool:
+def has_any(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.
@@ -201,7 +201,7 @@ def has_any(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: Current =
 
 
 def is_seen(
-    key: bytes, version: Version, seen: Mapping[int, int], current: Current = None
+    key: bytes, version: Version, seen: Mapping[int, int], current: PreservedVersions = None
 ) -> bool:
     """Whether a vector covers the version whose state an entry holds, and it is not current."""
     incarnation, n = dot_of(key, version)

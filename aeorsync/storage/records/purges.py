@@ -41,7 +41,7 @@ from aeorsync.errors import (
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.purge import (
-    Current,
+    PreservedVersions,
     has_any,
     is_content,
     is_seen,
@@ -89,7 +89,7 @@ class Purge(msgspec.Struct, frozen=True):
     # absent.
     left: Mapping[int, str]
     said_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
-    current: Current = None
+    current: PreservedVersions = None
 
 
 class PurgeScope(msgspec.Struct, frozen=True):
@@ -140,7 +140,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
 def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     """Return all purges that are readable on this node, newest first."""
-    records: list[tuple[str, TreePath, Vector, Current, Version]] = []
+    records: list[tuple[str, TreePath, Vector, PreservedVersions, Version]] = []
     remaining_work: dict[str, dict[int, str]] = {}
     reported_ms: dict[str, dict[int, int]] = {}
     own = _OWN_STATUS_VERSIONS.all(repository)
@@ -262,7 +262,7 @@ def without_purged(
     return entry if entry.versions else None
 
 
-def parse_purge(data: bytes) -> tuple[Vector, Current]:
+def parse_purge(data: bytes) -> tuple[Vector, PreservedVersions]:
     """Parse an untrusted purge record into the versions seen and the versions to keep."""
     try:
         record = _RECORD.decode(data)

@@ -14,7 +14,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Dot, Entry, Kind, decode_entry, encode_entry
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.purge import (
-    Current,
+    PreservedVersions,
     KeyedEntry,
     add_seen_versions,
     dot_of,
@@ -144,7 +144,7 @@ def has_traces(
     path: TreePath,
     seen: Knowledge,
     applies: Applies = _accept_all,
-    current: Current = None,
+    current: PreservedVersions = None,
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
     found = traces_in(view.at(*record.trees), path)
@@ -157,7 +157,7 @@ def remove_purged_versions(
     path: TreePath,
     seen: Knowledge,
     applies: Applies = _accept_all,
-    current: Current = None,
+    current: PreservedVersions = None,
 ) -> None:
     """Rewrite a snapshot or fork without the versions of a path that ``seen`` covers.
 
@@ -182,7 +182,7 @@ def remove_purged_versions(
         commit(repository, change).result()
 
 
-def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes | None:
+def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: PreservedVersions) -> bytes | None:
     """Return the encoded remainder of an entry after a purge, or None if nothing remains."""
     stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen, current)))
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
