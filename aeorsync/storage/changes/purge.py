@@ -148,7 +148,7 @@ def add_seen_versions(seen: dict[int, int], keyed_entry: KeyedEntry) -> None:
         seen[incarnation] = max(n, seen.get(incarnation, 0))
 
 
-def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[KeyedEntry]:
+def related_entries(root: bytes, read: Reader, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield all entries of one tree that relate to a path.
 
         /a                                             the path and its contents
@@ -173,7 +173,7 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[KeyedEntry]:
 def traces_in(view: View, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield the entries that relate to a path from both trees of a view."""
     for root in (view.head.root, view.head.graves):
-        yield from traces(root, view.cache.read, path)
+        yield from related_entries(root, view.cache.read, path)
 
 
 def is_content(version: Version) -> bool:

@@ -23,7 +23,7 @@ from aeorsync.storage.changes.purge import (
     is_file,
     is_seen,
     live_contents,
-    traces,
+    related_entries,
     traces_in,
 )
 from aeorsync.storage.repository import Repository
@@ -109,7 +109,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
 
 
 def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
-    for key, entry in traces(view.head.root, view.cache.read, path):
+    for key, entry in related_entries(view.head.root, view.cache.read, path):
         if len(live_contents([(key, entry)])) > 1:
             yield path_in_fork(key) or from_key(key)
 
@@ -172,7 +172,7 @@ def remove_purged_versions(
                 read,
                 {
                     key: _remaining_entry(key, entry, seen, current)
-                    for key, entry in traces(root, read, path)
+                    for key, entry in related_entries(root, read, path)
                     if applies(key, entry)
                 },
             )
