@@ -55,7 +55,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     the history of the path. Returns the vector of all versions seen.
     """
     nothing = _purged_state(draft)
-    found = sorted(traces_in(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
+    found = sorted(related_entries_in_view(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
     known = dict(seen)
     for key, entry in found:
         add_seen_versions(known, (key, entry))
@@ -75,7 +75,7 @@ def purge_old_versions(
     Also returns the preserved versions. ``elsewhere`` holds the content hashes of versions in
     snapshots.
     """
-    found = sorted(traces_in(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
+    found = sorted(related_entries_in_view(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
     contents = live_contents(found)
     current = {dot for dot, content in elsewhere.items() if content in contents}
     known = dict(seen)
@@ -170,7 +170,7 @@ def related_entries(root: bytes, read: Reader, path: TreePath) -> Iterator[Keyed
             yield key, decode_entry(data)
 
 
-def traces_in(view: View, path: TreePath) -> Iterator[KeyedEntry]:
+def related_entries_in_view(view: View, path: TreePath) -> Iterator[KeyedEntry]:
     """Yield the entries that relate to a path from both trees of a view."""
     for root in (view.head.root, view.head.graves):
         yield from related_entries(root, view.cache.read, path)

@@ -25,7 +25,7 @@ from aeorsync.storage.changes.purge import (
     has_any,
     late_deletions,
     purge_late_deletions,
-    traces_in,
+    related_entries_in_view,
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.records.followed import FollowedRecords
@@ -141,7 +141,7 @@ class PurgeWorker:
         has_deletions = known.get(written.incarnation, 0) >= written.n
         with self._repository.view() as view:
             scope = self._scope(purge, view)
-            for key, entry in traces_in(view, purge.path):
+            for key, entry in related_entries_in_view(view, purge.path):
                 if not has_any((key, entry), purge.seen, purge.current) or scope.is_filtered_out(
                     key
                 ):

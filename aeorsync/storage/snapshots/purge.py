@@ -24,7 +24,7 @@ from aeorsync.storage.changes.purge import (
     is_seen,
     live_contents,
     related_entries,
-    traces_in,
+    related_entries_in_view,
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import change_trees, commit, not_replicated_error
@@ -89,15 +89,15 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
     names: list[str] = []
     in_snapshots: dict[Dot, bytes] = {}
     with repository.view() as view:
-        staying = live_contents(traces_in(view, path)) if old_versions else None
+        staying = live_contents(related_entries_in_view(view, path)) if old_versions else None
         findings = _Findings(staying)
-        is_there = findings.add(traces_in(view, path), {}) or bool(old_versions and findings.seen)
+        is_there = findings.add(related_entries_in_view(view, path), {}) or bool(old_versions and findings.seen)
         snapshots, forks = read_every(view, repository.read)
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
             if not repository.has_trees(record.trees):
                 raise not_replicated_error(describe_trees(record))
-            if findings.add(traces_in(view.at(*record.trees), path), in_snapshots):
+            if findings.add(related_entries_in_view(view.at(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):
             raise NotFoundError(f"there is no record of {path}")
@@ -147,7 +147,7 @@ def has_traces(
     current: PreservedVersions = None,
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
-    found = traces_in(view.at(*record.trees), path)
+    found = related_entries_in_view(view.at(*record.trees), path)
     return any(has_any(trace, seen, current) and applies(*trace) for trace in found)
 
 

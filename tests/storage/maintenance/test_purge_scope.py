@@ -8,7 +8,7 @@ from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
-from aeorsync.storage.changes.purge import traces_in
+from aeorsync.storage.changes.purge import related_entries_in_view
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.repository import Repository
@@ -91,7 +91,7 @@ def test_an_import_brings_back_the_history_of_a_file_that_stays(
     before = past_of(edge, OWN)
     purge_at_the_hub(edge, clock)
     with edge.view() as view:
-        past = [one for one in traces_in(view, parse("/d")) if one[0].startswith(HISTORY_PREFIXES)]
+        past = [one for one in related_entries_in_view(view, parse("/d")) if one[0].startswith(HISTORY_PREFIXES)]
     edge.forget(past).result(30)
     import_archive(edge, tmp_path / "old.export", system=True)
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
