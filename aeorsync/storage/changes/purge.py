@@ -192,7 +192,7 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_any(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None) -> bool:
+def has_purged_version(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.

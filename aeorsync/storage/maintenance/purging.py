@@ -22,7 +22,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.changes.purge import (
     KeyedEntry,
-    has_any,
+    has_purged_version,
     late_deletions,
     purge_late_deletions,
     related_entries_in_view,
@@ -142,7 +142,7 @@ class PurgeWorker:
         with self._repository.view() as view:
             scope = self._scope(purge, view)
             for key, entry in related_entries_in_view(view, purge.path):
-                if not has_any((key, entry), purge.seen, purge.current) or scope.is_filtered_out(
+                if not has_purged_version((key, entry), purge.seen, purge.current) or scope.is_filtered_out(
                     key
                 ):
                     continue

@@ -42,7 +42,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.purge import (
     PreservedVersions,
-    has_any,
+    has_purged_version,
     is_content,
     is_seen,
     late_deletions,
@@ -247,7 +247,7 @@ def purges_of(
     found = (
         one
         for one in purges
-        if is_inside(path, one.path) and has_any((key, entry), one.seen, one.current)
+        if is_inside(path, one.path) and has_purged_version((key, entry), one.seen, one.current)
     )
     return [one for one in found if view is None or PurgeScope(one, view).applies_to(key, entry)]
 

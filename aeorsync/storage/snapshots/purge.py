@@ -18,7 +18,7 @@ from aeorsync.storage.changes.purge import (
     KeyedEntry,
     add_seen_versions,
     dot_of,
-    has_any,
+    has_purged_version,
     is_content,
     is_file,
     is_seen,
@@ -148,7 +148,7 @@ def has_traces(
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
     found = related_entries_in_view(view.at(*record.trees), path)
-    return any(has_any(trace, seen, current) and applies(*trace) for trace in found)
+    return any(has_purged_version(trace, seen, current) and applies(*trace) for trace in found)
 
 
 def remove_purged_versions(

@@ -15,7 +15,7 @@ from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.purge import has_any
+from aeorsync.storage.changes.purge import has_purged_version
 from aeorsync.storage.commit.past import past_versions, replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
@@ -226,7 +226,7 @@ def test_unseen_version_survives_even_if_two_nodes_retained_it(
     put(there, "/docs/new", b"three")
     seen = dict([put(here, PATH, b"later").dot])
     with there.view() as view:
-        assert not has_any((place, view.entry(place)), seen)
+        assert not has_purged_version((place, view.entry(place)), seen)
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
