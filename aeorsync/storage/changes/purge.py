@@ -197,10 +197,10 @@ def has_purged_version(keyed_entry: KeyedEntry, seen: Mapping[int, int], current
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.
     found = (one for one in entry.versions if is_content(one) or key.startswith(REPLACED))
-    return any(is_seen(key, one, seen, current) for one in found)
+    return any(is_version_purged(key, one, seen, current) for one in found)
 
 
-def is_seen(
+def is_version_purged(
     key: bytes, version: Version, seen: Mapping[int, int], current: PreservedVersions = None
 ) -> bool:
     """Whether a vector covers the version whose state an entry holds, and it is not current."""

@@ -44,7 +44,7 @@ from aeorsync.storage.changes.purge import (
     PreservedVersions,
     has_purged_version,
     is_content,
-    is_seen,
+    is_version_purged,
     late_deletions,
     purge,
     purge_old_versions,
@@ -257,7 +257,7 @@ def without_purged(
 ) -> Entry | None:
     """Return an entry without its purged versions, or None if no version remains."""
     for one in purges_of(purges, key, entry, view):
-        rest = (each for each in entry.versions if not is_seen(key, each, one.seen, one.current))
+        rest = (each for each in entry.versions if not is_version_purged(key, each, one.seen, one.current))
         entry = Entry(tuple(rest))
     return entry if entry.versions else None
 

@@ -21,7 +21,7 @@ from aeorsync.storage.changes.purge import (
     has_purged_version,
     is_content,
     is_file,
-    is_seen,
+    is_version_purged,
     live_contents,
     related_entries,
     related_entries_in_view,
@@ -184,7 +184,7 @@ def remove_purged_versions(
 
 def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: PreservedVersions) -> bytes | None:
     """Return the encoded remainder of an entry after a purge, or None if nothing remains."""
-    stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen, current)))
+    stays = Entry(tuple(one for one in entry.versions if not is_version_purged(key, one, seen, current)))
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
         return None
     return encode_entry(stays)
