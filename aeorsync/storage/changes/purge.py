@@ -176,7 +176,7 @@ def related_entries_in_view(view: View, path: TreePath) -> Iterator[KeyedEntry]:
         yield from related_entries(root, view.cache.read, path)
 
 
-def is_content(version: Version) -> bool:
+def has_content(version: Version) -> bool:
     """Whether a version is anything other than the tombstone of a folder."""
     return not (version.deleted and version.kind == Kind.DIRECTORY)
 
@@ -196,7 +196,7 @@ def has_purged_version(keyed_entry: KeyedEntry, seen: Mapping[int, int], current
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.
-    found = (one for one in entry.versions if is_content(one) or key.startswith(REPLACED))
+    found = (one for one in entry.versions if has_content(one) or key.startswith(REPLACED))
     return any(is_version_purged(key, one, seen, current) for one in found)
 
 
@@ -215,7 +215,7 @@ def is_version_purged(
 
 def _is_covered_deletion(version: Version, seen: Mapping[int, int]) -> bool:
     """Whether a version is the deletion of a file or symlink that a vector covers."""
-    is_deletion = version.deleted and is_content(version) and bool(version.vector)
+    is_deletion = version.deleted and has_content(version) and bool(version.vector)
     return is_deletion and is_within(dict(version.vector), seen)
 
 

@@ -43,7 +43,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.purge import (
     PreservedVersions,
     has_purged_version,
-    is_content,
+    has_content,
     is_version_purged,
     late_deletions,
     purge,
@@ -115,7 +115,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         present = self.view.entry(to_key(path_in_fork(key) or from_key(key)))
         if present is None or self._has_arrived(present):
             return False
-        created = {one.created for one in present.versions if is_content(one)}
+        created = {one.created for one in present.versions if has_content(one)}
         return any(one.created in created for one in entry.versions)
 
     def applies_to(self, key: bytes, entry: Entry) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, ancestors, to_key
-from aeorsync.storage.changes.purge import is_bookkeeping, is_content, related_entries_in_view
+from aeorsync.storage.changes.purge import is_bookkeeping, has_content, related_entries_in_view
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
@@ -43,6 +43,6 @@ def _moves(view: View, path: TreePath) -> Iterator[Move]:
 
 def _has_versions(view: View, path: TreePath) -> bool:
     return any(
-        any(map(is_content, entry.versions)) and not is_bookkeeping(key)
+        any(map(has_content, entry.versions)) and not is_bookkeeping(key)
         for key, entry in related_entries_in_view(view, path)
     )

@@ -19,7 +19,7 @@ from aeorsync.storage.changes.purge import (
     add_seen_versions,
     dot_of,
     has_purged_version,
-    is_content,
+    has_content,
     is_file,
     is_version_purged,
     live_contents,
@@ -67,7 +67,7 @@ class _Findings:
         for key, entry in found:
             add_seen_versions(self.seen, (key, entry))
             own = path_in_fork(key)
-            for version in filter(is_content, entry.versions):
+            for version in filter(has_content, entry.versions):
                 if not is_file(key, version):
                     is_any |= self._staying is None
                 elif self._staying is not None and version.content.hash in self._staying:
