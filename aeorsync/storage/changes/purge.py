@@ -81,7 +81,7 @@ def purge_old_versions(
     known = dict(seen)
     for key, entry in found:
         add_seen_versions(known, (key, entry))
-        files = [one for one in entry.versions if is_file(key, one)]
+        files = [one for one in entry.versions if is_user_file(key, one)]
         old = [one for one in files if one.content.hash not in contents]
         if old and not key.startswith(HISTORY_PREFIXES):
             visible = visible_versions(entry)
@@ -100,11 +100,11 @@ def live_contents(found: Iterable[KeyedEntry]) -> set[bytes]:
         visible = visible_versions(entry)
         if visible.is_live:
             versions = entry.versions if visible.losers else (visible.winner,)
-            contents.update(one.content.hash for one in versions if is_file(key, one))
+            contents.update(one.content.hash for one in versions if is_user_file(key, one))
     return contents
 
 
-def is_file(key: bytes, version: Version) -> bool:
+def is_user_file(key: bytes, version: Version) -> bool:
     """Whether a version of a trace is a file or symlink of the user, live or deleted."""
     return version.kind != Kind.DIRECTORY and not is_bookkeeping(key)
 
@@ -207,7 +207,7 @@ def is_version_purged(
     incarnation, n = dot_of(key, version)
     is_deletion = not key.startswith(HISTORY_PREFIXES) and _is_covered_deletion(version, seen)
     if current is not None:
-        if (incarnation, n) in current or not is_file(key, version):
+        if (incarnation, n) in current or not is_user_file(key, version):
             return False
         is_deletion = is_deletion and current.isdisjoint(version.vector)
     return n <= seen.get(incarnation, 0) or is_deletion

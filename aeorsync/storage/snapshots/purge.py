@@ -20,7 +20,7 @@ from aeorsync.storage.changes.purge import (
     dot_of,
     has_purged_version,
     has_content,
-    is_file,
+    is_user_file,
     is_version_purged,
     live_contents,
     related_entries,
@@ -68,7 +68,7 @@ class _Findings:
             add_seen_versions(self.seen, (key, entry))
             own = path_in_fork(key)
             for version in filter(has_content, entry.versions):
-                if not is_file(key, version):
+                if not is_user_file(key, version):
                     is_any |= self._staying is None
                 elif self._staying is not None and version.content.hash in self._staying:
                     equal[dot_of(key, version)] = version.content.hash
