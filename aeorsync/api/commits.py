@@ -578,7 +578,9 @@ class _CommitOperation:
 
     def run(self, draft: Draft) -> Outcome:
         """Make the changes; see `storage.changes.origins.apply_batch_with_origins`. Runs in the writer thread."""
-        outcome = origins.apply_batch_with_origins(draft, self.node.accounts.public_links, self.changes, self.origins)
+        outcome = origins.apply_batch_with_origins(
+            draft, self.node.accounts.public_links, self.changes, self.origins
+        )
         covers_all = all(done.is_alone for done in outcome.puts)
         self.draft = draft if covers_all and self._is_client_at_head(draft) else None
         self.reply = _commit_reply(self.node, outcome, len(self.request.files))

@@ -43,7 +43,9 @@ def perform(repository: Repository, operation: Operation) -> None:
         "put": lambda draft: changes.put_file(
             draft, path, changes.FileState(content, "text/plain")
         ),
-        "link": lambda draft: changes.put_symlink(draft, path, SymlinkState(f"/{number}", content)),
+        "link": lambda draft: changes.put_symlink(
+            draft, path, SymlinkState(f"/{number}", content)
+        ),
         "mkdir": lambda draft: changes.make_folder(draft, path),
         "delete": lambda draft: changes.delete(draft, path, recursive=True),
     }

@@ -52,7 +52,11 @@ from aeorsync.errors import (
 )
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.permissions import has_visible_entries, is_path_occupied, require_create
+from aeorsync.storage.changes.permissions import (
+    has_visible_entries,
+    is_path_occupied,
+    require_create,
+)
 from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft

@@ -290,7 +290,9 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     return await call.commit(lambda by: node.repository.commit(operation, by), reply)
 
 
-def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[DeletedPath], bool]:
+def _find_deleted(
+    node: Node, path: TreePath, access: rules.Access
+) -> tuple[list[DeletedPath], bool]:
     """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
         visible = view.sight(path)

@@ -13,8 +13,8 @@ millisecond.
     another entry is moved there                              that of the moved entry
     an entry is created there                                 new
 
-The steps count as a save only if one API key performs them within `SAVE_WINDOW_MS`. All of this is read
-from the tree, so it also works across nodes and restarts. `core.temporary_names` recognizes
+The steps count as a save only if one API key performs them within `SAVE_WINDOW_MS`. All of this is
+read from the tree, so it also works across nodes and restarts. `core.temporary_names` recognizes
 temporary names.
 """
 

@@ -85,12 +85,16 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
 
 
 def keep_only_versions(
-    draft: Draft, path: TreePath, entry: Entry, remaining: Sequence[Version], deleted_vector: Vector = ()
+    draft: Draft,
+    path: TreePath,
+    entry: Entry,
+    remaining: Sequence[Version],
+    deleted_vector: Vector = (),
 ) -> Version:
     """Replace all versions of a path except ``remaining``, by rewriting the first of ``remaining``.
 
-    Versions that ``deleted_vector`` covers are removed, even if a remaining version has the same state or if
-    they have not arrived here yet.
+    Versions that ``deleted_vector`` covers are removed, even if a remaining version has the same
+    state or if they have not arrived here yet.
 
     The rewritten version keeps its stamp, so a concurrent edit of it on another node replaces it
     without a conflict (`core.merge`).
@@ -99,9 +103,12 @@ def keep_only_versions(
     beside = [
         version
         for version in entry.versions
-        if not covers(deleted_vector, version.dot) and any(is_same_state(version, other) for other in others)
+        if not covers(deleted_vector, version.dot)
+        and any(is_same_state(version, other) for other in others)
     ]
-    known = merge_vectors(Entry(tuple(v for v in entry.versions if v not in beside)).context, deleted_vector)
+    known = merge_vectors(
+        Entry(tuple(v for v in entry.versions if v not in beside)).context, deleted_vector
+    )
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
     # No vector covers the removed versions without the others, so rewrite all of them.

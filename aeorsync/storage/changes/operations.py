@@ -36,7 +36,11 @@ from aeorsync.storage.changes.conditions import (
     edited_version,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import delete_seen_versions, extend_base, is_already_deleted
+from aeorsync.storage.changes.keep_rest import (
+    delete_seen_versions,
+    extend_base,
+    is_already_deleted,
+)
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
     is_path_occupied,
@@ -487,13 +491,15 @@ def _mtime_or_now(draft: Draft, mtime: int | None) -> int:
 def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
     """Delete the live entry at a path, but nothing below it.
 
-    Versions that ``base`` does not cover remain (see `keep_only_versions`). None covers all versions.
-    Returns the deletion, or None if another version takes the place of the deleted one.
+    Versions that ``base`` does not cover remain (see `keep_only_versions`). None covers all
+    versions. Returns the deletion, or None if another version takes the place of the deleted one.
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     if entry is None or visible is None:
         raise not_found_error(path)
-    if is_already_deleted(draft, path, entry, base) or delete_seen_versions(draft, path, entry, base):
+    if is_already_deleted(draft, path, entry, base) or delete_seen_versions(
+        draft, path, entry, base
+    ):
         return None
     version = edited_version(entry, base)
     gone = version or visible.winner
@@ -525,7 +531,9 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         # conflict.
         is_emptied = bool(visible.losers) and version.content.hash == EMPTY_CONTENT_HASH
         state = state_of(version, base=EMPTY_CONTENT_HASH if is_emptied else b"", created=created)
-        draft.write(target, state if saved is None else _inherit_permissions(saved, state), context)
+        draft.write(
+            target, state if saved is None else _inherit_permissions(saved, state), context
+        )
     delete_entry(draft, source, None)
 
 

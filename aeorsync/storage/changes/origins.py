@@ -1,8 +1,8 @@
 """Assigns identities to the changes of a commit, as reported by a synced folder.
 
-A synced folder sends a rename as a deletion and a new path. An `PathOrigin` states that both are the
-same entry, or that the entry under an existing name is new. Origins do not affect the content that
-is written.
+A synced folder sends a rename as a deletion and a new path. An `PathOrigin` states that both are
+the same entry, or that the entry under an existing name is new. Origins do not affect the content
+that is written.
 
 A move is accepted only if the client moved the version that the node has at the source, and has
 permission to move it. Otherwise the target counts as new, so a public link is suspended instead of
@@ -33,7 +33,9 @@ class PathOrigin(msgspec.Struct, frozen=True, gc=False):
     base: Vector | None = None  # the versions of a file that the client had seen at the source
 
 
-def apply_batch_with_origins(draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]) -> Outcome:
+def apply_batch_with_origins(
+    draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]
+) -> Outcome:
     """Call `private_moves.apply_batch_moving_stores` and apply the origins of the batch's paths."""
     if not origins:
         return private_moves.apply_batch_moving_stores(draft, changes)

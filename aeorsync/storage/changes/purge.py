@@ -13,11 +13,11 @@ Every other deletion or replacement leaves a file recoverable. A purge does not:
 `storage.maintenance.purging` performs all steps but the first. The vector that `purge` returns
 identifies what to remove: all versions seen at the path. A version written later, or on a node
 that has not received the purge yet, is new and remains. A deletion made on such a node is not new,
-however, and still holds the purged content (`late_deletions`).
+however, and still holds the purged content (`find_late_deletions`).
 
 A purge of *old versions* preserves live versions, all directories, and the records of moves and
-arrivals. Besides the vector, it lists the dots of the preserved versions (`PreservedVersions`), so that they
-are retained as usual when they are replaced later.
+arrivals. Besides the vector, it lists the dots of the preserved versions (`PreservedVersions`), so
+that they are retained as usual when they are replaced later.
 """
 
 import re
@@ -55,7 +55,11 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     the history of the path. Returns the vector of all versions seen.
     """
     nothing = _purged_state(draft)
-    found = sorted(related_entries_in_view(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
+    found = sorted(
+        related_entries_in_view(draft.view, path),
+        key=lambda keyed_entry: keyed_entry[0],
+        reverse=True,
+    )
     known = dict(seen)
     for key, entry in found:
         add_seen_versions(known, (key, entry))
@@ -75,7 +79,11 @@ def purge_old_versions(
     Also returns the preserved versions. ``elsewhere`` holds the content hashes of versions in
     snapshots.
     """
-    found = sorted(related_entries_in_view(draft.view, path), key=lambda keyed_entry: keyed_entry[0], reverse=True)
+    found = sorted(
+        related_entries_in_view(draft.view, path),
+        key=lambda keyed_entry: keyed_entry[0],
+        reverse=True,
+    )
     contents = live_contents(found)
     current = {dot for dot, content in elsewhere.items() if content in contents}
     known = dict(seen)
@@ -109,7 +117,7 @@ def is_user_file(key: bytes, version: Version) -> bool:
     return version.kind != Kind.DIRECTORY and not is_bookkeeping(key)
 
 
-def late_deletions(entry: Entry) -> list[Version]:
+def find_late_deletions(entry: Entry) -> list[Version]:
     """Return the deletions that still hold content replaced by a concurrent purge."""
     purges = [dict(one.vector) for one in entry.versions if one.is_purge]
     return [
@@ -118,14 +126,14 @@ def late_deletions(entry: Entry) -> list[Version]:
 
 
 def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
-    """Replace the `late_deletions` at ``keys`` with deletions without content.
+    """Replace the `find_late_deletions` at ``keys`` with deletions without content.
 
     Only a node that purged or deleted the path does this. A deletion written by any other node
     would conflict with a later file, permanently so on a node that sends no files.
     """
     for key in keys:
         entry = draft.entry(key) or Entry(())
-        late = late_deletions(entry)
+        late = find_late_deletions(entry)
         if late and any(one.deleted and one.node == draft.node for one in entry.versions):
             draft.write(from_key(key), _purged_state(draft), Entry(tuple(late)).context)
 
@@ -192,7 +200,9 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_purged_version(keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None) -> bool:
+def has_purged_version(
+    keyed_entry: KeyedEntry, seen: Mapping[int, int], current: PreservedVersions = None
+) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = keyed_entry
     # A restore to an earlier time would bring back a replaced directory.

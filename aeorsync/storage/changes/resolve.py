@@ -18,7 +18,11 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_only_versions
 from aeorsync.storage.changes.operations import delete_entry, make_folder, new_folder_state
-from aeorsync.storage.changes.permissions import has_visible_entries, is_path_occupied, require_move
+from aeorsync.storage.changes.permissions import (
+    has_visible_entries,
+    is_path_occupied,
+    require_move,
+)
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
@@ -134,7 +138,9 @@ def keep_both(
     others = [one for one in sides if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
     copies = list(_save_copies(draft, path, saved, name, access))
-    state = new_folder_state(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
+    state = (
+        new_folder_state(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
+    )
     key, version = to_key(path), draft.write(path, state)
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
@@ -182,7 +188,9 @@ class _UsedNames(msgspec.Struct, frozen=True):
     access: Access
 
     def __contains__(self, name: object) -> bool:
-        return is_path_occupied(self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE)
+        return is_path_occupied(
+            self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE
+        )
 
 
 def _build_sibling_path(path: TreePath, name: str) -> TreePath:

@@ -22,8 +22,8 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.changes.purge import (
     KeyedEntry,
+    find_late_deletions,
     has_purged_version,
-    late_deletions,
     purge_late_deletions,
     related_entries_in_view,
 )
@@ -142,15 +142,15 @@ class PurgeWorker:
         with self._repository.view() as view:
             scope = self._scope(purge, view)
             for key, entry in related_entries_in_view(view, purge.path):
-                if not has_purged_version((key, entry), purge.seen, purge.current) or scope.is_filtered_out(
-                    key
-                ):
+                if not has_purged_version(
+                    (key, entry), purge.seen, purge.current
+                ) or scope.is_filtered_out(key):
                     continue
                 if scope.is_untouched(key, entry):
                     awaited = awaited if has_deletions else _DELETIONS
                 elif key.startswith(HISTORY_PREFIXES):
                     past.append((key, entry))
-                elif late_deletions(entry):
+                elif find_late_deletions(entry):
                     deleted.append(key)
                 elif not (has_deletions or any(one.is_purge for one in entry.versions)):
                     awaited = _DELETIONS

@@ -42,10 +42,10 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.purge import (
     PreservedVersions,
-    has_purged_version,
+    find_late_deletions,
     has_content,
+    has_purged_version,
     is_version_purged,
-    late_deletions,
     purge,
     purge_old_versions,
 )
@@ -125,7 +125,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
     def _is_present(self, key: bytes, entry: Entry) -> bool:
         """Whether a version of a trace is still in the current tree, and thus not old here."""
         present = None if key.startswith(HISTORY_PREFIXES) else self.view.entry(key)
-        if present is None or late_deletions(present):
+        if present is None or find_late_deletions(present):
             return False
         return not {one.dot for one in present.versions}.isdisjoint(x.dot for x in entry.versions)
 
@@ -257,7 +257,11 @@ def without_purged(
 ) -> Entry | None:
     """Return an entry without its purged versions, or None if no version remains."""
     for one in purges_of(purges, key, entry, view):
-        rest = (each for each in entry.versions if not is_version_purged(key, each, one.seen, one.current))
+        rest = (
+            each
+            for each in entry.versions
+            if not is_version_purged(key, each, one.seen, one.current)
+        )
         entry = Entry(tuple(rest))
     return entry if entry.versions else None
 

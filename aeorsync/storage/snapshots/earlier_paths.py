@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, ancestors, to_key
-from aeorsync.storage.changes.purge import is_bookkeeping, has_content, related_entries_in_view
+from aeorsync.storage.changes.purge import has_content, is_bookkeeping, related_entries_in_view
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View

@@ -14,12 +14,12 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Dot, Entry, Kind, decode_entry, encode_entry
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.purge import (
-    PreservedVersions,
     KeyedEntry,
+    PreservedVersions,
     add_seen_versions,
     dot_of,
-    has_purged_version,
     has_content,
+    has_purged_version,
     is_user_file,
     is_version_purged,
     live_contents,
@@ -91,7 +91,9 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
     with repository.view() as view:
         staying = live_contents(related_entries_in_view(view, path)) if old_versions else None
         findings = _Findings(staying)
-        is_there = findings.add(related_entries_in_view(view, path), {}) or bool(old_versions and findings.seen)
+        is_there = findings.add(related_entries_in_view(view, path), {}) or bool(
+            old_versions and findings.seen
+        )
         snapshots, forks = read_every(view, repository.read)
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
@@ -182,9 +184,13 @@ def remove_purged_versions(
         commit(repository, change).result()
 
 
-def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: PreservedVersions) -> bytes | None:
+def _remaining_entry(
+    key: bytes, entry: Entry, seen: Knowledge, current: PreservedVersions
+) -> bytes | None:
     """Return the encoded remainder of an entry after a purge, or None if nothing remains."""
-    stays = Entry(tuple(one for one in entry.versions if not is_version_purged(key, one, seen, current)))
+    stays = Entry(
+        tuple(one for one in entry.versions if not is_version_purged(key, one, seen, current))
+    )
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
         return None
     return encode_entry(stays)

@@ -140,7 +140,13 @@ def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
 
 def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
     put(node, "/f", b"file", base=())
-    do(node, put_symlink, "/f", SymlinkState("/there", node.store_bytes(b"/there")), Conditions(base=()))
+    do(
+        node,
+        put_symlink,
+        "/f",
+        SymlinkState("/there", node.store_bytes(b"/there")),
+        Conditions(base=()),
+    )
     keep(node, "/f", "link", "loser")
     assert (winner(node, "/link").kind, winner(node, "/link").target) == (Kind.SYMLINK, "/there")
 

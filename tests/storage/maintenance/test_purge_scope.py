@@ -91,7 +91,11 @@ def test_an_import_brings_back_the_history_of_a_file_that_stays(
     before = past_of(edge, OWN)
     purge_at_the_hub(edge, clock)
     with edge.view() as view:
-        past = [one for one in related_entries_in_view(view, parse("/d")) if one[0].startswith(HISTORY_PREFIXES)]
+        past = [
+            one
+            for one in related_entries_in_view(view, parse("/d"))
+            if one[0].startswith(HISTORY_PREFIXES)
+        ]
     edge.forget(past).result(30)
     import_archive(edge, tmp_path / "old.export", system=True)
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])

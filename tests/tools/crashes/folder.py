@@ -376,7 +376,9 @@ def _remote(repository: Repository) -> None:
         30
     )
     commit(lambda draft: operations.delete(draft, parse("/link"))).result(30)
-    link = operations.SymlinkState("new", Content(content_hash(b"new"), 3), 1_400_000_000_000_000_000)
+    link = operations.SymlinkState(
+        "new", Content(content_hash(b"new"), 3), 1_400_000_000_000_000_000
+    )
     commit(lambda draft: operations.put_symlink(draft, parse("/other"), link)).result(30)
 
 
