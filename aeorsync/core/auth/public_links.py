@@ -10,8 +10,8 @@ digest comes from random bytes that nobody has, so the page is the only way in. 
 the field and grant no access.
 
 *A link follows the file or directory, not the name.* The record holds the path and the identity of
-the shared item (`storage.changes.identity`). The link is suspended while the path is missing or
-holds a different item.
+the shared item (`storage.changes.file_identity`). The link is suspended while the path is missing
+or holds a different item.
 """
 
 import re

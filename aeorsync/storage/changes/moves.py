@@ -6,7 +6,7 @@ from typing import Protocol
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Vector
-from aeorsync.storage.changes import identity, operations, private_moves
+from aeorsync.storage.changes import file_identity, operations, private_moves
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.move_records import Move
@@ -44,5 +44,5 @@ def move(
 def finish_moves(draft: Draft, links: PublicLinkUpdater, moves: Sequence[Move]) -> int:
     """Record moves that the draft has made, and return how many links followed them."""
     followed = links.follow_moves(draft, moves)
-    identity.record_moves(draft, moves)
+    file_identity.record_moves(draft, moves)
     return followed

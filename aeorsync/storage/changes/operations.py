@@ -27,7 +27,7 @@ from aeorsync.core.versions import (
     decode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes import identity
+from aeorsync.storage.changes import file_identity
 from aeorsync.storage.changes.conditions import (
     NO_CONDITIONS,
     Conditions,
@@ -126,7 +126,7 @@ def put_file(
     if again is not None and not conditions.force_new_version:
         return again
     previous = edited_version(entry, base) or (old.winner if old is not None else None)
-    previous = previous or identity.find_file_moved_to_temp(draft, path)
+    previous = previous or file_identity.find_file_moved_to_temp(draft, path)
     if not has_folder:
         _make_parents(draft, path)
     executable = previous is not None and previous.executable
@@ -195,10 +195,10 @@ def _identity_of(
     if state.created is not None:
         return state.created
     if previous is None:
-        return identity.new_identity(draft, path)
+        return file_identity.new_identity(draft, path)
     # An empty base means that the client created a new file and knew of no other.
     is_other = base == () and not previous.deleted and previous.content.hash != state.content.hash
-    return identity.new_identity(draft, path) if is_other else previous.created
+    return file_identity.new_identity(draft, path) if is_other else previous.created
 
 
 def _reject_if_folder(draft: Draft, path: TreePath, old: VisibleVersions | None) -> None:
@@ -317,7 +317,7 @@ def move_entries(
     # A directory without an entry of its own has the identity 0.
     moves = [] if visible is not None else [Move(path, to, 0, 0)]
     moves += [
-        identity.plan_move(draft, source, here.winner, target, may_save=source == path)
+        file_identity.plan_move(draft, source, here.winner, target, may_save=source == path)
         for source, target in moved.items()
         if (here := draft.live(source)) is not None
     ]
@@ -474,7 +474,7 @@ def _make_parents(draft: Draft, path: TreePath) -> None:
 
 
 def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: int = 0) -> None:
-    created = identity.new_identity(draft, path)
+    created = file_identity.new_identity(draft, path)
     draft.write(path, replace(new_folder_state(draft, mtime, closed), created=created))
 
 

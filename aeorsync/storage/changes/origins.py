@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
-from aeorsync.storage.changes import identity, moves, private_moves
+from aeorsync.storage.changes import file_identity, moves, private_moves
 from aeorsync.storage.changes.batch import Batch, Outcome, PutChange
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
@@ -44,13 +44,13 @@ def apply_batch_with_origins(
     of_directories = [one for one in origins if one.path not in puts]
     file_moves = list(_file_moves(draft, of_files, puts, access))
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
-    created = {one.path: identity.new_identity(draft, one.path) for one in of_files}
+    created = {one.path: file_identity.new_identity(draft, one.path) for one in of_files}
     created |= {move.target: move.target_created for move in moved}
     replaced = [one.path for one in of_directories if _may_replace(draft, one.path, access)]
     # Do this first, so that no peer receives the new files before it learns that their directory
     # is new.
     for path in replaced:
-        _set_identity(draft, path, identity.new_identity(draft, path))
+        _set_identity(draft, path, file_identity.new_identity(draft, path))
     outcome = private_moves.apply_batch_moving_stores(
         draft, replace(changes, puts=list(_with_identities(changes, created)))
     )
@@ -75,7 +75,7 @@ def _file_moves(
         kind = Kind.FILE if isinstance(puts[origin.path].state, FileState) else Kind.SYMLINK
         is_seen = visible.winner.kind == kind and covers(origin.base or (), visible.winner.dot)
         if is_seen and _may_move(source, access):
-            yield identity.plan_move(draft, source, visible.winner, origin.path)
+            yield file_identity.plan_move(draft, source, visible.winner, origin.path)
 
 
 def _directory_moves(
@@ -101,7 +101,7 @@ def _directory_moves(
             continue
         is_empty = target not in filled and not draft.has_inside(to_key(source))
         if (is_empty or (source, target) in carried) and _may_move(source, changes.access):
-            yield identity.plan_move(draft, source, visible.winner, target)
+            yield file_identity.plan_move(draft, source, visible.winner, target)
 
 
 def _implied_directory_moves(move: Move) -> Iterator[tuple[TreePath, TreePath]]:

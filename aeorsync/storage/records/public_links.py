@@ -99,7 +99,7 @@ class PublicLinks:
 
         A link keeps its path and is suspended if its file is moved to a trash directory or a
         temporary name. It works again when the file is moved back or saved
-        (`storage.changes.identity`).
+        (`storage.changes.file_identity`).
         """
         if not moves or not self._known.now():
             return 0

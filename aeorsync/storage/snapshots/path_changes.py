@@ -16,7 +16,7 @@ from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
-from aeorsync.storage.changes.identity import SAVE_WINDOW_MS
+from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, record_key
 from aeorsync.storage.commit.given_up import PastVersion, sides_inside
 from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse

@@ -5,7 +5,7 @@
 
 Both records are always tombstones, so they replicate and expire like any deletion, and older nodes
 retain them without reading them. ``created`` holds the identity at the old path, and ``mtime``
-holds the identity at the new path (`storage.changes.identity`).
+holds the identity at the new path (`storage.changes.file_identity`).
 
 A path has records only for its latest moves. An entry that moved with its directory has no record
 of its own. A record may be stale, so each is checked against the entries that it describes. A
