@@ -25,7 +25,7 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
-from aeorsync.storage.changes.keep_rest import extend_base, is_already_deleted
+from aeorsync.storage.changes.conflict_deletes import extend_base, is_already_deleted
 from aeorsync.storage.changes.operations import (
     FileState,
     SymlinkState,

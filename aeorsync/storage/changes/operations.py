@@ -36,7 +36,7 @@ from aeorsync.storage.changes.conditions import (
     edited_version,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import (
+from aeorsync.storage.changes.conflict_deletes import (
     delete_seen_versions,
     extend_base,
     is_already_deleted,

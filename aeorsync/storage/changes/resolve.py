@@ -16,7 +16,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes.keep_rest import keep_only_versions
+from aeorsync.storage.changes.conflict_deletes import keep_only_versions
 from aeorsync.storage.changes.operations import delete_entry, make_folder, new_folder_state
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
