@@ -10,25 +10,25 @@ import { askAboutAbsence, missed } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
 
-const SHOWN = 4;
+const MAX_SHOWN_CONFLICTS = 4;
 
 /**
  * @param {import("./shapes.js").Absence | null | undefined} absence
- * @param {import("./parts/waiting.js").Waiting | null} waiting
+ * @param {import("./parts/waiting.js").Waiting | null} unresolved
  */
-export function decisions(absence, waiting) {
-  const conflicts = waiting?.items ?? [];
+export function decisions(absence, unresolved) {
+  const conflicts = unresolved?.items ?? [];
   if (!absence && !conflicts.length) return null;
-  const all = waiting && (conflicts.length > SHOWN || waiting.more);
+  const hasMore = unresolved && (conflicts.length > MAX_SHOWN_CONFLICTS || unresolved.more);
   return section(
     t`Unresolved conflicts`,
-    [all && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${counted(waiting)}`)],
-    h("ul", { class: "lines" }, absence && returned(absence), conflicts.slice(0, SHOWN).map(conflict)),
+    [hasMore && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${counted(unresolved)}`)],
+    h("ul", { class: "lines" }, absence && absenceRow(absence), conflicts.slice(0, MAX_SHOWN_CONFLICTS).map(conflictRow)),
   );
 }
 
 /** @param {import("./shapes.js").Absence} absence */
-const returned = (absence) =>
+const absenceRow = (absence) =>
   h(
     "li",
     null,
@@ -42,7 +42,7 @@ const returned = (absence) =>
  *
  * @param {import("./shapes.js").Version[]} versions
  */
-function writers(versions) {
+function describeAuthors(versions) {
   const people = new Set(versions.map((version) => personOf(version) ?? nodeOf(version)));
   const nodes = new Set(versions.map(nodeOf));
   if (people.size > 1) return t`modified by ${list([...people])}`;
@@ -50,7 +50,7 @@ function writers(versions) {
 }
 
 /** @param {import("./shapes.js").Conflict} conflict */
-function conflict({ path, versions }) {
+function conflictRow({ path, versions }) {
   const href = `#/conflicts${encoded(path)}`;
   const label = t`Compare the versions of ${nameOf(path)}`;
   return h(
@@ -61,7 +61,7 @@ function conflict({ path, versions }) {
       "a",
       { class: "grow", href },
       h("strong", { class: "clip" }, visible(nameOf(path))),
-      h("small", { class: "clip" }, `${folderOf(path)} · ${writers(versions)}`),
+      h("small", { class: "clip" }, `${folderOf(path)} · ${describeAuthors(versions)}`),
     ),
     h("a", { class: "button", href, "data-key": path, "aria-label": label }, t`Compare`),
   );
