@@ -7,22 +7,22 @@
  * @typedef {object} Page
  * @property {string} name
  * @property {import("./parts/icons.js").IconName} icon
- * @property {boolean} onlyRoot whether limited keys may do nothing there
+ * @property {boolean} requiresRoot whether limited keys may do nothing there
  * @property {() => Promise<PageModule>} load
  */
 import { t } from "./parts/texts.js";
 
 /** @type {Record<string, Page>} */
 export const PAGES = {
-  "": { name: t`Overview`, icon: "overview", onlyRoot: true, load: () => import("./overview.js") },
-  files: { name: t`Files`, icon: "files", onlyRoot: false, load: () => import("./files/page.js") },
-  history: { name: t`History`, icon: "history", onlyRoot: false, load: () => import("./history/page.js") },
-  conflicts: { name: t`Conflicts`, icon: "conflicts", onlyRoot: false, load: () => import("./conflicts/page.js") },
-  cluster: { name: t`Cluster`, icon: "cluster", onlyRoot: true, load: () => import("./cluster/page.js") },
-  snapshots: { name: t`Snapshots`, icon: "snapshots", onlyRoot: true, load: () => import("./snapshots.js") },
-  access: { name: t`Access`, icon: "access", onlyRoot: false, load: () => import("./access/page.js") },
-  upkeep: { name: t`Maintenance`, icon: "upkeep", onlyRoot: true, load: () => import("./upkeep/page.js") },
+  "": { name: t`Overview`, icon: "overview", requiresRoot: true, load: () => import("./overview.js") },
+  files: { name: t`Files`, icon: "files", requiresRoot: false, load: () => import("./files/page.js") },
+  history: { name: t`History`, icon: "history", requiresRoot: false, load: () => import("./history/page.js") },
+  conflicts: { name: t`Conflicts`, icon: "conflicts", requiresRoot: false, load: () => import("./conflicts/page.js") },
+  cluster: { name: t`Cluster`, icon: "cluster", requiresRoot: true, load: () => import("./cluster/page.js") },
+  snapshots: { name: t`Snapshots`, icon: "snapshots", requiresRoot: true, load: () => import("./snapshots.js") },
+  access: { name: t`Access`, icon: "access", requiresRoot: false, load: () => import("./access/page.js") },
+  upkeep: { name: t`Maintenance`, icon: "upkeep", requiresRoot: true, load: () => import("./upkeep/page.js") },
 };
 
 /** Returns the pages available to a user. @param {boolean} isRoot */
-export const pagesFor = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.onlyRoot);
+export const pagesFor = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.requiresRoot);
