@@ -7,92 +7,92 @@
 import { find, h } from "./parts/dom.js";
 import { t } from "./parts/texts.js";
 
-const DOCUMENT = "/openapi.json";
+const OPENAPI_URL = "/openapi.json";
 
 /** Renders text between backticks as code. @param {string} [text] @returns {Child[]} */
-const prose = (text = "") => text.split(/`+/).map((part, at) => (at % 2 ? h("code", null, part) : part));
+const renderDescription = (text = "") => text.split(/`+/).map((part, at) => (at % 2 ? h("code", null, part) : part));
 
-/** @param {Child[][]} choices @returns {Child[]} */
-const either = (choices) => choices.flatMap((choice, at) => (at ? [" | ", ...choice] : choice));
+/** @param {Child[][]} menuItems @returns {Child[]} */
+const joinAlternatives = (menuItems) => menuItems.flatMap((choice, at) => (at ? [" | ", ...choice] : choice));
 
 /** Renders a value's type, linking to its schema if it has one. @param {Json} schema @returns {Child[]} */
-function typeOf(schema) {
+function renderType(schema) {
   const body = schema.$ref?.split("/").at(-1);
   if (body) return [h("a", { href: `#${body}` }, body)];
   if (schema.enum) return [schema.enum.map((/** @type {unknown} */ value) => JSON.stringify(value)).join(" | ")];
-  if (schema.anyOf) return either(schema.anyOf.map(typeOf));
-  if (schema.items) return ["[", ...typeOf(schema.items), "]"];
-  if (typeof schema.additionalProperties === "object") return ["{string: ", ...typeOf(schema.additionalProperties), "}"];
+  if (schema.anyOf) return joinAlternatives(schema.anyOf.map(renderType));
+  if (schema.items) return ["[", ...renderType(schema.items), "]"];
+  if (typeof schema.additionalProperties === "object") return ["{string: ", ...renderType(schema.additionalProperties), "}"];
   return [schema.type ?? "any", "minimum" in schema && ` ≥ ${schema.minimum}`, Number.isSafeInteger(schema.maximum) && ` ≤ ${schema.maximum}`];
 }
 
 /** Describes the content of a request or response. @param {Json} [content] by media type @returns {Child[]} */
-const contentOf = (content = {}) =>
-  either(Object.entries(content).map(([media, { schema }]) => (media === "application/json" ? typeOf(schema) : [media])));
+const renderContentTypes = (content = {}) =>
+  joinAlternatives(Object.entries(content).map(([media, { schema }]) => (media === "application/json" ? renderType(schema) : [media])));
 
-/** @param {string} name @param {Child[]} kind @param {string} [about] */
-const row = (name, kind, about) => h("li", null, h("code", null, name), " ", h("span", { class: "soft" }, kind), " ", prose(about));
+/** @param {string} name @param {Child[]} kind @param {string} [description] */
+const fieldRow = (name, kind, description) => h("li", null, h("code", null, name), " ", h("span", { class: "soft" }, kind), " ", renderDescription(description));
 
 /** @param {string} title @param {HTMLElement[]} rows */
-const list = (title, rows) => (rows.length ? [h("h4", null, title), h("ul", null, rows)] : []);
+const titledList = (title, rows) => (rows.length ? [h("h4", null, title), h("ul", null, rows)] : []);
 
 /** @param {string} title method and path @param {Json} operation */
-function request(title, operation) {
+function operationSection(title, operation) {
   /** @type {Json[]} */
   const parameters = operation.parameters ?? [];
-  const given = (/** @type {string} */ place) =>
-    parameters.filter((one) => one.in === place).map((one) => row(one.name, typeOf(one.schema), one.description));
+  const parameterRows = (/** @type {string} */ parameterLocation) =>
+    parameters.filter((one) => one.in === parameterLocation).map((one) => fieldRow(one.name, renderType(one.schema), one.description));
   /** @type {[string, Json][]} */
-  const answers = Object.entries(operation.responses);
-  const good = answers.filter(([status]) => status < "4");
+  const responses = Object.entries(operation.responses);
+  const successes = responses.filter(([status]) => status < "4");
   /** @type {[string, Json][]} */
-  const told = Object.entries(good[0]?.[1].headers ?? {});
-  const errors = answers.filter(([status]) => status >= "4").map(([status, { description }]) => row(status, [], description));
+  const responseHeaders = Object.entries(successes[0]?.[1].headers ?? {});
+  const errors = responses.filter(([status]) => status >= "4").map(([status, { description }]) => fieldRow(status, [], description));
   return h(
     "section",
     { id: operation.operationId },
     h("h3", null, title),
-    h("p", null, prose(`${operation.summary} ${operation.description}`)),
-    list(t`Query`, given("query")),
-    list(t`Headers`, given("header")),
-    list(t`Body`, operation.requestBody ? [h("li", null, contentOf(operation.requestBody.content))] : []),
-    list(t`Response`, [
-      ...good.map(([status, { content }]) => row(status, contentOf(content))),
-      ...told.map(([name, { schema, description }]) => row(name, typeOf(schema), description)),
+    h("p", null, renderDescription(`${operation.summary} ${operation.description}`)),
+    titledList(t`Query`, parameterRows("query")),
+    titledList(t`Headers`, parameterRows("header")),
+    titledList(t`Body`, operation.requestBody ? [h("li", null, renderContentTypes(operation.requestBody.content))] : []),
+    titledList(t`Response`, [
+      ...successes.map(([status, { content }]) => fieldRow(status, renderContentTypes(content))),
+      ...responseHeaders.map(([name, { schema, description }]) => fieldRow(name, renderType(schema), description)),
     ]),
     h("details", null, h("summary", null, t`Errors`), h("ul", null, errors)),
   );
 }
 
 /** @param {string} name @param {Json} schema */
-function body(name, schema) {
+function schemaSection(name, schema) {
   const fields = Object.entries(schema.properties ?? {}).map(([field, one]) =>
-    row(field, [...typeOf(one), !schema.required?.includes(field) && t`, optional`], one.description),
+    fieldRow(field, [...renderType(one), !schema.required?.includes(field) && t`, optional`], one.description),
   );
-  const content = schema.properties ? h("ul", null, fields) : h("p", null, typeOf(schema));
-  return h("section", { id: name }, h("h3", null, name), h("p", null, prose(schema.description)), content);
+  const content = schema.properties ? h("ul", null, fields) : h("p", null, renderType(schema));
+  return h("section", { id: name }, h("h3", null, name), h("p", null, renderDescription(schema.description)), content);
 }
 
 /** @param {Json} api */
-function reference(api) {
+function renderReference(api) {
   const requests = Object.keys(api.paths)
     .sort()
     .flatMap((path) => Object.entries(api.paths[path]).map(([method, operation]) => ({ title: `${method.toUpperCase()} ${path}`, operation })));
   const links = requests.map(({ title, operation }) => h("li", null, h("a", { href: `#${operation.operationId}` }, title)));
   return [
     h("h1", null, t`aeorsync ${api.info.version} API`),
-    h("p", null, t`All endpoints of this node. A machine-readable specification is available at `, h("a", { href: DOCUMENT }, DOCUMENT), "."),
+    h("p", null, t`All endpoints of this node. A machine-readable specification is available at `, h("a", { href: OPENAPI_URL }, OPENAPI_URL), "."),
     h("nav", null, h("ul", null, links)),
     h("h2", null, t`Endpoints`),
-    ...requests.map(({ title, operation }) => request(title, operation)),
+    ...requests.map(({ title, operation }) => operationSection(title, operation)),
     h("h2", null, t`Schemas`),
-    ...Object.entries(api.components.schemas).map(([name, schema]) => body(name, schema)),
+    ...Object.entries(api.components.schemas).map(([name, schema]) => schemaSection(name, schema)),
   ];
 }
 
-const answer = await fetch(DOCUMENT).catch(() => null);
-if (answer?.ok) {
-  find("main").append(...reference(await answer.json()));
+const response = await fetch(OPENAPI_URL).catch(() => null);
+if (response?.ok) {
+  find("main").append(...renderReference(await response.json()));
   // The browser tried to scroll to the URL fragment before its target existed.
   if (location.hash) location.replace(location.hash);
 } else {
