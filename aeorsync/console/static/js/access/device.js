@@ -9,55 +9,55 @@ import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { who } from "../session.js";
 
-/** @param {() => unknown} came */
-export async function addDevice(came) {
+/** @param {() => unknown} onFinished */
+export async function addDevice(onFinished) {
   /** @type {{items: {user_id: string, username: string}[]}} */
   const { items: users } = await get("/auth/keys/users");
-  const place = h("div", { class: "stack" });
+  const container = h("div", { class: "stack" });
   let stop = () => {};
   const picker = folderPicker("/");
-  const may = h("select", { name: "may" }, h("option", { value: "write" }, t`Read and write`), h("option", { value: "read" }, t`Read only`));
+  const accessSelect = h("select", { name: "may" }, h("option", { value: "write" }, t`Read and write`), h("option", { value: "read" }, t`Read only`));
   const user = h(
     "select",
     { name: "user" },
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: username === who().username }, username)),
   );
-  const begin = async () => {
-    const made = await invite({ path: picker.path(), may_write: may.value === "write", user_id: user.value });
+  const showInvitation = async () => {
+    const invitation = await invite({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value });
     refill(
-      place,
-      ...instructions(made, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
+      container,
+      ...instructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
       await qrCode(
-        `${made.url}/console/#sign-in=${made.code}`,
+        `${invitation.url}/console/#sign-in=${invitation.code}`,
         t`QR code for a phone`,
         t`Or scan this code with a phone to sign in with access to this folder. You can also enter `,
-        h("code", null, made.code),
+        h("code", null, invitation.code),
         t` in the key field of the sign-in page.`,
       ),
       waiting(t`the device`),
     );
     if (!dialog.open) return;
-    place.querySelector("button")?.focus();
-    stop = follow(made, ({ state, label }) => {
+    container.querySelector("button")?.focus();
+    stop = follow(invitation, ({ state, label }) => {
       dialog.close();
       note(state === "used" ? t`“${label}” is connected. Revoke its key to remove its access.` : t`The code expired before it was used.`);
-      came();
+      onFinished();
     });
   };
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    return doing(begin)(event);
+    return doing(showInvitation)(event);
   };
   refill(
-    place,
+    container,
     h("p", null, t`Each computer or phone gets its own key, limited to one folder.`),
     h(
       "form",
       { onsubmit: submit },
       picker.element,
-      h("div", { class: "two" }, field(t`Access level`, may), users.length > 1 && field(t`User`, user)),
+      h("div", { class: "two" }, field(t`Access level`, accessSelect), users.length > 1 && field(t`User`, user)),
       h("footer", null, h("button", { class: "primary", type: "submit" }, t`Create code`)),
     ),
   );
-  const dialog = open(t`Add device`, () => [place], { wide: true, onclose: () => stop() });
+  const dialog = open(t`Add device`, () => [container], { wide: true, onclose: () => stop() });
 }
