@@ -16,26 +16,26 @@ import { sight } from "./sight.js";
 /** @param {string} key @param {string} label @param {Rule[]} rules */
 export function showKey(key, label, rules) {
   const url = who().node_url || location.origin;
-  const path = grantsOf(rules)?.find(({ may }) => !["none", "drop"].includes(may))?.path ?? "/";
+  const path = grantsOf(rules)?.find(({ may: level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
-  const signedIn = call("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
+  const authHeaders = call("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
     Authorization: `Bearer ${token}`,
   }));
-  const place = h("div", { class: "stack" });
+  const container = h("div", { class: "stack" });
   /** @type {[string, () => Promise<Child[]>][]} */
-  const ways = [
-    [t`In a browser`, async () => browser(await signedIn)],
-    [t`Sync a folder`, async () => folder(url, path)],
-    [t`From a program`, async () => program(url, path, key)],
+  const usageOptions = [
+    [t`In a browser`, async () => browserInstructions(await authHeaders)],
+    [t`Sync a folder`, async () => syncInstructions(url, path)],
+    [t`From a program`, async () => apiInstructions(url, path, key)],
   ];
-  const choose = async (/** @type {number} */ way) => refill(place, ...(await ways[way][1]()), isLocal(url) && onlyHere());
-  const looking = h("details", null, h("summary", null, t`Files visible to this key`));
-  looking.addEventListener(
+  const choose = async (/** @type {number} */ optionIndex) => refill(container, ...(await usageOptions[optionIndex][1]()), isLocal(url) && loopbackWarning());
+  const visibleFiles = h("details", null, h("summary", null, t`Files visible to this key`));
+  visibleFiles.addEventListener(
     "toggle",
     () =>
-      signedIn
-        .then((fields) => sight(fields, rules.length ? inWords(rules) : t`do everything its owner can do`))
-        .then((seen) => looking.append(seen), problem),
+      authHeaders
+        .then((headers) => sight(headers, rules.length ? inWords(rules) : t`do everything its owner can do`))
+        .then((fileBrowser) => visibleFiles.append(fileBrowser), problem),
     { once: true },
   );
   open(
@@ -52,17 +52,17 @@ export function showKey(key, label, rules) {
         "fieldset",
         { class: "ways" },
         h("legend", null, t`How will it be used?`),
-        ways.map(([name], way) =>
+        usageOptions.map(([name], optionIndex) =>
           h(
             "label",
             null,
-            h("input", { type: "radio", name: "way", checked: way === 0, onchange: () => choose(way).catch(problem) }),
+            h("input", { type: "radio", name: "way", checked: optionIndex === 0, onchange: () => choose(optionIndex).catch(problem) }),
             name,
           ),
         ),
       ),
-      place,
-      looking,
+      container,
+      visibleFiles,
       h("footer", null, h("button", { class: "primary", onclick: close }, t`I have saved the key`)),
     ],
     { wide: true },
@@ -70,7 +70,7 @@ export function showKey(key, label, rules) {
   choose(0).catch(problem);
 }
 
-const onlyHere = () =>
+const loopbackWarning = () =>
   h(
     "p",
     { class: "hint" },
@@ -78,17 +78,17 @@ const onlyHere = () =>
     t`${location.hostname} works only on this machine. On another machine, replace it with this machine's hostname or IP address.`,
   );
 
-/** @param {{Authorization: string}} fields */
-async function browser(fields) {
-  const { url, expires_at: end } = await call("POST", "/console/links", { fields });
+/** @param {{Authorization: string}} headers */
+async function browserInstructions(headers) {
+  const { url, expires_at: expiresAt } = await call("POST", "/console/links", { fields: headers });
   return [
     copyable(url, t`Sign-in link`),
-    h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(end)}. After that, sign in with the key.`),
+    h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(expiresAt)}. After that, sign in with the key.`),
   ];
 }
 
 /** @param {string} url @param {string} path */
-async function folder(url, path) {
+async function syncInstructions(url, path) {
   const local = path === "/" ? "~/Files" : `~/${quoted(nameOf(path))}`;
   return [
     copyable(
@@ -101,7 +101,7 @@ async function folder(url, path) {
 }
 
 /** @param {string} url @param {string} path @param {string} key */
-async function program(url, path, key) {
+async function apiInstructions(url, path, key) {
   const listing = `${url}/files${path === "/" ? "" : encoded(path)}/`;
   return [
     copyable(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
