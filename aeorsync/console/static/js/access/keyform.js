@@ -11,7 +11,7 @@ import { showKey } from "./handing-over.js";
 
 /** @typedef {import("../shapes.js").Key} Key */
 
-const LIVES = /** @type {[number, string][]} */ ([
+const KEY_LIFETIMES = /** @type {[number, string][]} */ ([
   [1, t`1 day`],
   [7, t`1 week`],
   [30, t`1 month`],
@@ -19,8 +19,8 @@ const LIVES = /** @type {[number, string][]} */ ([
   [730, t`2 years`],
   [3650, t`10 years`],
 ]);
-const A_YEAR = 365;
-const SOMEBODY = t`the new user`;
+const DEFAULT_LIFETIME_DAYS = 365;
+const NEW_USER_OPTION = t`the new user`;
 
 /** @param {string} [value] */
 const labelInput = (value) =>
@@ -45,8 +45,8 @@ export const nameInput = () =>
     autocomplete: "off",
   });
 
-/** @param {() => unknown} made @param {string} [userId] for whom, if that is known */
-export async function newKey(made, userId) {
+/** @param {() => unknown} onCreated @param {string} [userId] for whom, if that is known */
+export async function newKey(onCreated, userId) {
   /** @type {{items: {user_id: string, username: string}[]}} */
   const { items: users } = await get("/auth/keys/users");
   const builder = ruleBuilder();
@@ -54,86 +54,86 @@ export async function newKey(made, userId) {
     "select",
     { name: "user" },
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: id === userId }, username)),
-    who().is_root && h("option", { value: SOMEBODY }, t`New user`),
+    who().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
   );
   const name = nameInput();
-  const person = field(t`Username`, name, NAMES);
-  const life = h("select", { name: "days" }, lives(A_YEAR));
-  const whole = h("input", { type: "checkbox", name: "whole", checked: !!userId });
-  const wholeLabel = h("span");
-  const wholeRow = h("label", { class: "check" }, whole, wholeLabel);
+  const usernameField = field(t`Username`, name, NAMES);
+  const lifetime = h("select", { name: "days" }, lifetimeOptions(DEFAULT_LIFETIME_DAYS));
+  const fullAccess = h("input", { type: "checkbox", name: "whole", checked: !!userId });
+  const fullAccessLabel = h("span");
+  const fullAccessRow = h("label", { class: "check" }, fullAccess, fullAccessLabel);
   const draw = () => {
     const owner = user.selectedOptions[0]?.textContent ?? "";
-    const isNew = user.value === SOMEBODY;
-    person.hidden = name.disabled = !isNew;
-    if (isNew) whole.checked = false;
-    wholeLabel.textContent =
+    const isNew = user.value === NEW_USER_OPTION;
+    usernameField.hidden = name.disabled = !isNew;
+    if (isNew) fullAccess.checked = false;
+    fullAccessLabel.textContent =
       owner === "root"
         ? t`Full access, including key and cluster management`
         : t`Same permissions as ${owner}, including future changes`;
-    wholeRow.hidden = isNew;
-    builder.element.hidden = whole.checked;
+    fullAccessRow.hidden = isNew;
+    builder.element.hidden = fullAccess.checked;
   };
   user.onchange = draw;
-  whole.onchange = draw;
+  fullAccess.onchange = draw;
   draw();
   form(
     t`New key`,
     [
       field(t`Key name`, labelInput()),
-      h("div", { class: "two" }, field(t`User`, user), field(t`Valid for`, life)),
-      person,
-      wholeRow,
+      h("div", { class: "two" }, field(t`User`, user), field(t`Valid for`, lifetime)),
+      usernameField,
+      fullAccessRow,
       builder.element,
     ],
     t`Create key`,
-    async (given) => {
-      if (user.value === SOMEBODY) {
-        const made = await call("POST", "/system/users", { json: { username: name.value } });
-        user.append(h("option", { value: made.user_id, selected: true }, made.username));
+    async (formData) => {
+      if (user.value === NEW_USER_OPTION) {
+        const onCreated = await call("POST", "/system/users", { json: { username: name.value } });
+        user.append(h("option", { value: onCreated.user_id, selected: true }, onCreated.username));
         draw();
       }
       const { key, label, rules } = await call("POST", "/auth/keys", {
         json: {
-          label: String(given.get("label")).trim(),
+          label: String(formData.get("label")).trim(),
           user_id: user.value,
-          expires_in_days: Number(life.value),
-          rules: whole.checked ? [] : builder.rules(),
+          expires_in_days: Number(lifetime.value),
+          rules: fullAccess.checked ? [] : builder.rules(),
         },
       });
-      made();
+      onCreated();
       showKey(key, label, rules);
     },
     { wide: true },
   );
 }
 
-/** Opens the edit dialog. Only root can change anything but the name. @param {Key} key @param {() => unknown} changed */
-export function changeKey({ key_id: id, label, expires_at: end, rules, public_link: link }, changed) {
+/** Opens the edit dialog. Only root can change anything but the name. @param {Key} key @param {() => unknown} onChanged */
+export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = who().is_root;
-  const limit = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
-  const life = h("select", null, h("option", { value: "" }, t`Until ${date(end)} (unchanged)`), lives());
+  const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
+  const lifetime = h("select", null, h("option", { value: "" }, t`Until ${date(expiresAt)} (unchanged)`), lifetimeOptions());
   form(
     t`Edit key`,
     [
       field(t`Key name`, labelInput(label ?? "")),
-      isRoot && field(t`Valid for`, life, t`Starting now.`),
-      ...(limit?.parts ?? []),
+      isRoot && field(t`Valid for`, lifetime, t`Starting now.`),
+      ...(editor?.parts ?? []),
     ],
     t`Save`,
-    async (given) => {
+    async (formData) => {
       const json = {
-        label: String(given.get("label")).trim(),
-        ...(life.value && { expires_in_days: Number(life.value) }),
-        ...limit?.change(),
+        label: String(formData.get("label")).trim(),
+        ...(lifetime.value && { expires_in_days: Number(lifetime.value) }),
+        ...editor?.change(),
       };
       await call("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
       note(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
-      await changed();
+      await onChanged();
     },
     { wide: isRoot },
   );
 }
 
-/** @param {number} [chosen] */
-const lives = (chosen) => LIVES.map(([days, label]) => h("option", { value: days, selected: days === chosen }, label));
+/** @param {number} [selected] */
+const lifetimeOptions = (selected) => KEY_LIFETIMES.map(([days, label]) => h("option", { value: days, selected: days === selected }, label));
