@@ -8,36 +8,36 @@ import { folderOf, nameOf, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
-const MOST = 100;
+const MAX_ENTRIES = 100;
 
-/** @param {Record<string, string>} fields that identify the key @param {string} may what it may do, in words @returns {Promise<HTMLElement>} */
-export async function sight(fields, may) {
-  const place = h("div", { class: "picker sight" });
+/** @param {Record<string, string>} headers that identify the key @param {string} permissionsText what it may do, in words @returns {Promise<HTMLElement>} */
+export async function sight(headers, permissionsText) {
+  const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
     /** @type {import("../shapes.js").Page} */
-    const { items, total } = await call("GET", at(folder, { limit: MOST }), { fields });
+    const { items, total } = await call("GET", at(folder, { limit: MAX_ENTRIES }), { fields: headers });
     refill(
-      place,
-      h("p", null, h("strong", null, folder === "/" ? t`Can ${may}` : folder)),
+      container,
+      h("p", null, h("strong", null, folder === "/" ? t`Can ${permissionsText}` : folder)),
       h(
         "ul",
         { class: "lines folders" },
-        folder !== "/" && h("li", null, step(folderOf(folder), "back", t`Up from ${nameOf(folder)}`)),
+        folder !== "/" && h("li", null, folderButton(folderOf(folder), "back", t`Up from ${nameOf(folder)}`)),
         items.map((entry) => row(entry)),
         !items.length && h("li", { class: "soft" }, t`No files`),
-        total > MOST && h("li", { class: "soft" }, t`And ${some(total - MOST, "other item")}`),
+        total > MAX_ENTRIES && h("li", { class: "soft" }, t`And ${some(total - MAX_ENTRIES, "other item")}`),
       ),
     );
   };
-  const step = (
+  const folderButton = (
     /** @type {string} */ to,
-    /** @type {import("../parts/icons.js").IconName} */ picture,
+    /** @type {import("../parts/icons.js").IconName} */ iconName,
     /** @type {string} */ name,
   ) =>
     h(
       "button",
       { type: "button", class: "quiet", "data-key": to, onclick: doing(() => open(to)) },
-      icon(picture),
+      icon(iconName),
       h("span", { class: "clip" }, name),
     );
   const row = (/** @type {Entry} */ entry) =>
@@ -45,9 +45,9 @@ export async function sight(fields, may) {
       "li",
       null,
       entry.entry_type === 3
-        ? step(entry.path, "files", entry.name)
+        ? folderButton(entry.path, "files", entry.name)
         : h("span", { class: "grow row" }, icon(iconOf(entry)), h("span", { class: "clip" }, entry.name)),
     );
   await open("/");
-  return place;
+  return container;
 }
