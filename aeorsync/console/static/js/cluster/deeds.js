@@ -8,7 +8,7 @@ import { some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */
 
-const changed = () => dispatchEvent(new Event(CHANGED));
+const notifyPeersChanged = () => dispatchEvent(new Event(CHANGED));
 
 /** @param {"pull" | "push"} direction @param {Peer} [peer] all of them without */
 export async function exchange(direction, peer) {
@@ -17,7 +17,7 @@ export async function exchange(direction, peer) {
     "POST",
     `/sync/trigger?direction=${direction}${peer ? `&peer=${peer.node_id}` : ""}`,
   );
-  changed();
+  notifyPeersChanged();
   const failed = results.find((result) => !result.ok);
   if (failed) throw new Error(failed.error);
   const applied = results.reduce((sum, result) => sum + (result.operations_applied ?? 0), 0);
@@ -40,10 +40,10 @@ export async function compareAll(peer) {
 /** Stops the current sync run. Data already received is kept. @param {Peer} peer */
 export async function stop(peer) {
   await call("POST", `/sync/stop?peer=${peer.node_id}`);
-  changed();
+  notifyPeersChanged();
   const pause = async () => {
     await call("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
-    changed();
+    notifyPeersChanged();
   };
   note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, go: pause });
 }
@@ -51,29 +51,29 @@ export async function stop(peer) {
 /** @param {Peer} peer */
 export async function unlink(peer) {
   const name = peerName(peer);
-  const isSure = await ask({
+  const isConfirmed = await ask({
     title: t`Disconnect ${name}?`,
     text: t`Both nodes keep all their files, but will sync only through other nodes. You can reconnect them later.`,
     yes: t`Disconnect`,
     danger: true,
   });
-  if (!isSure) return;
-  const { peer_told: isTold } = await call("DELETE", `/sync/peers/${peer.node_id}`);
-  note(isTold ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
-  changed();
+  if (!isConfirmed) return;
+  const { peer_told: wasPeerNotified } = await call("DELETE", `/sync/peers/${peer.node_id}`);
+  note(wasPeerNotified ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
+  notifyPeersChanged();
 }
 
 /** @param {Peer | Member} node */
 export async function remove(node) {
   const name = peerName(node);
-  const isSure = await ask({
+  const isConfirmed = await ask({
     title: t`Remove ${name} permanently?`,
     text: t`Use this for a machine that is lost, sold or broken. All nodes will reject it, but its files are not erased. It can rejoin only as a new node with an empty data folder.`,
     yes: t`Remove permanently`,
     danger: true,
   });
-  if (!isSure) return;
+  if (!isConfirmed) return;
   await call("DELETE", `/sync/members/${node.node_id}`);
   note(t`Removed ${name}. Other nodes will reject it once they have synced.`);
-  changed();
+  notifyPeersChanged();
 }
