@@ -4,8 +4,8 @@ import { date, list } from "../parts/words.js";
 
 export const EVERYTHING = t`Everything`;
 
-const WILD = /[*?[\]{}]/;
-const AT_MOST = 100;
+const WILDCARD = /[*?[\]{}]/;
+const MAX_PATTERNS = 100;
 
 /**
  * Parses one line: "Photos" is a top-level folder, and "*.tmp" matches files anywhere.
@@ -13,14 +13,14 @@ const AT_MOST = 100;
  * @param {string} line
  * @returns {string} a pattern for the node
  */
-export function pattern(line) {
+export function lineToGlob(line) {
   const text = line.trim().replace(/(?<=[^/])\/+$/, "");
   if (/^[!/]/.test(text) || text.startsWith("**/")) return text;
-  return WILD.test(text) && !text.includes("/") ? `**/${text}` : `/${text}`;
+  return WILDCARD.test(text) && !text.includes("/") ? `**/${text}` : `/${text}`;
 }
 
 /** Parses a field with one pattern per line. @param {string} text */
-export const patterns = (text) => text.split("\n").filter((line) => line.trim()).map(pattern);
+export const patterns = (text) => text.split("\n").filter((line) => line.trim()).map(lineToGlob);
 
 /**
  * The node stores a folder as two patterns (the folder and its contents). The user sees one.
@@ -31,31 +31,31 @@ export const brief = (globs) =>
   (globs ?? []).filter((glob, _, all) => !glob.endsWith("/**") || !all.includes(glob.slice(0, -3)));
 
 /** Describes a pattern. @param {string} glob */
-export function worded(glob) {
+export function describeGlob(glob) {
   const [, folder] = /^(\/.+)\/\*\*$/.exec(glob) ?? [];
-  if (folder && !WILD.test(folder)) return t`files in ${folder}`;
-  const [, ending] = /^\*\*\/\*(\.[^*?[\]{}/]+)$/.exec(glob) ?? [];
-  if (ending) return t`files ending in ${ending}`;
+  if (folder && !WILDCARD.test(folder)) return t`files in ${folder}`;
+  const [, extension] = /^\*\*\/\*(\.[^*?[\]{}/]+)$/.exec(glob) ?? [];
+  if (extension) return t`files ending in ${extension}`;
   const [, name] = /^\*\*\/([^*?[\]{}/]+)$/.exec(glob) ?? [];
   if (name) return t`anything named ${name}`;
-  return WILD.test(glob) || glob.startsWith("!") ? t`paths matching ${glob}` : glob;
+  return WILDCARD.test(glob) || glob.startsWith("!") ? t`paths matching ${glob}` : glob;
 }
 
 /** Returns the reason the node would reject the patterns, or "" if they are valid. @param {string[]} globs */
 export function mistake(globs) {
-  if (globs.length > AT_MOST) return t`Enter at most ${AT_MOST} lines.`;
-  const wrong = globs.find((glob) => /\*\*\*|\/\/|\/\.\.?(\/|$)/.test(glob) || !isClosed(glob));
+  if (globs.length > MAX_PATTERNS) return t`Enter at most ${MAX_PATTERNS} lines.`;
+  const wrong = globs.find((glob) => /\*\*\*|\/\/|\/\.\.?(\/|$)/.test(glob) || !hasBalancedBrackets(glob));
   return wrong ? t`“${wrong}” cannot match any path. Check its asterisks, slashes and brackets.` : "";
 }
 
 /** @param {string} glob */
-const isClosed = (glob) =>
+const hasBalancedBrackets = (glob) =>
   [/[[\]]/g, /[{}]/g].every((pair) => (glob.replace(/\\./g, "").match(pair) ?? []).length % 2 === 0);
 
-/** Describes include and exclude patterns in one sentence. @param {string[]} only @param {string[]} excludes */
-export function exchanged(only, excludes) {
-  const what = only.length ? t`Only ${list(only.map(worded))}` : EVERYTHING;
-  return `${what}${excludes.length ? t`, except ${list(excludes.map(worded))}` : ""}.`;
+/** Describes include and exclude patterns in one sentence. @param {string[]} includes @param {string[]} excludes */
+export function exchanged(includes, excludes) {
+  const what = includes.length ? t`Only ${list(includes.map(describeGlob))}` : EVERYTHING;
+  return `${what}${excludes.length ? t`, except ${list(excludes.map(describeGlob))}` : ""}.`;
 }
 
 /**
