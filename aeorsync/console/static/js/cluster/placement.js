@@ -10,58 +10,58 @@ import { list, long, size, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").Work} Work */
 
-const LOOK_EVERY = 3000;
+const POLL_INTERVAL_MS = 3000;
 
 /** Creates a section that is hidden while it has no content. @param {AbortSignal} signal */
 export function placement(signal) {
-  const place = h("div", { hidden: true });
-  const look = async () => {
+  const container = h("div", { hidden: true });
+  const refresh = async () => {
     /** @type {Placement} */
-    const told = await get("/sync/placement", signal);
-    const rules = told.items.filter((rule) => rule.copies !== "all" || rule.zones.length);
-    place.hidden = !rules.length && !told.leaving.length;
-    if (place.hidden) return;
+    const placement = await get("/sync/placement", signal);
+    const rules = placement.items.filter((rule) => rule.copies !== "all" || rule.zones.length);
+    container.hidden = !rules.length && !placement.leaving.length;
+    if (container.hidden) return;
     /** @type {{items: Work[]}} */
     const { items } = await get("/sync/placement/nodes", signal);
     const work = new Map(items.map((one) => [one.node_id, one]));
-    const rows = told.items[0].nodes.map(({ node_id: node, name }) => [
+    const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
       h("strong", null, capital(nodeName(node, name))),
-      list(rules.map((rule) => share(rule, node))) || t`Everything`,
-      doing(work.get(node), told.failed.includes(node)),
+      list(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
+      placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
-    refill(place, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
+    refill(container, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
   };
-  const soon = gathered(250, () => look().catch(problem));
-  listen(signal, ({ type }) => /^(placement|reset)/.test(type) && soon());
-  repeat(LOOK_EVERY, signal, () => place.hidden || soon());
-  soon();
-  return place;
+  const scheduleRefresh = gathered(250, () => refresh().catch(problem));
+  listen(signal, ({ type }) => /^(placement|reset)/.test(type) && scheduleRefresh());
+  repeat(POLL_INTERVAL_MS, signal, () => container.hidden || scheduleRefresh());
+  scheduleRefresh();
+  return container;
 }
 
 /** @param {Placement["items"][0]} rule @param {number} node */
-function share({ folders, nodes, partitions }, node) {
+function describeStoredShare({ folders, nodes, partitions }, node) {
   const held = nodes.find((one) => one.node_id === node)?.copies ?? 0;
   return t`${Math.round((100 * held) / partitions.length)}% of ${list(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
 }
 
 /** @param {Work | undefined} work @param {boolean} isReplaced */
-function doing(work, isReplaced) {
-  if (isReplaced) return [state("bad", t`Offline`), small(t`Other nodes now store its copies.`)];
+function placementStatusCell(work, isReplaced) {
+  if (isReplaced) return [state("bad", t`Offline`), detailText(t`Other nodes now store its copies.`)];
   if (!work) return [state("off", t`No response`)];
   const { moves, leaving } = work;
   if (leaving.done && leaving.deleted)
-    return [state("bad", t`Leaving`), small(t`Some deleted files or previous versions exist only on this node.`)];
+    return [state("bad", t`Leaving`), detailText(t`Some deleted files or previous versions exist only on this node.`)];
   if (leaving.done) return [state("good", t`Safe to shut down`)];
   if (leaving.leaving) {
     const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) left to transfer.` : "";
-    return [state("waiting", t`Leaving`), small(leaving.problem ? `${capital(leaving.problem)}.` : left)];
+    return [state("waiting", t`Leaving`), detailText(leaving.problem ? `${capital(leaving.problem)}.` : left)];
   }
   if (!moves.lacking) return [state("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
   const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
   const text = t`${some(moves.lacking, "file")} (${size(moves.lacking_bytes)}) to download${time}.`;
-  return [state(moves.problem ? "bad" : "waiting", t`Downloading`), small(text), moves.problem && small(`${capital(moves.problem)}.`)];
+  return [state(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capital(moves.problem)}.`)];
 }
 
 /** @param {string} text */
-const small = (text) => text && h("p", { class: "soft" }, text);
+const detailText = (text) => text && h("p", { class: "soft" }, text);
