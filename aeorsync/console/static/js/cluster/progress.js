@@ -7,34 +7,34 @@ import { count, long, nameOf, size, some } from "../parts/words.js";
 /** @typedef {import("../shapes.js").Progress} Progress */
 
 /** Before this many milliseconds, a speed estimate is unreliable. */
-const FIRST_GUESS = 2000;
+const MIN_ESTIMATE_MS = 2000;
 
 /** @param {Progress} progress @param {import("../parts/dom.js").Child} [action] */
 export function progress(
-  { direction, files_done: done, files_total: all, bytes_done: moved, bytes_total: bytes, path, started_at: since },
+  { direction, files_done: done, files_total: all, bytes_done: bytesDone, bytes_total: bytes, path, started_at: since },
   action,
 ) {
-  const part = bytes ? moved / bytes : all ? done / all : null;
-  const took = Date.now() - since;
-  const speed = took > FIRST_GUESS && moved ? (moved * 1000) / took : 0;
-  const left = speed && bytes ? ((bytes - moved) / speed) * 1000 : 0;
-  const facts = [
+  const fraction = bytes ? bytesDone / bytes : all ? done / all : null;
+  const elapsedMs = Date.now() - since;
+  const speed = elapsedMs > MIN_ESTIMATE_MS && bytesDone ? (bytesDone * 1000) / elapsedMs : 0;
+  const left = speed && bytes ? ((bytes - bytesDone) / speed) * 1000 : 0;
+  const details = [
     all ? t`${count(done)} of ${some(all, "file")}` : some(done, "file"),
-    bytes ? t`${size(moved)} of ${size(bytes)}` : moved > 0 && size(moved),
+    bytes ? t`${size(bytesDone)} of ${size(bytes)}` : bytesDone > 0 && size(bytesDone),
     speed > 0 && `${size(speed)}/s`,
-    left > FIRST_GUESS && t`${long(left)} left`,
+    left > MIN_ESTIMATE_MS && t`${long(left)} left`,
   ].filter(Boolean);
   return h(
     "div",
     { class: "running" },
-    bar(direction === "push" ? t`Sending` : t`Receiving`, part),
+    bar(direction === "push" ? t`Sending` : t`Receiving`, fraction),
     h(
       "div",
       { class: "row" },
       h(
         "p",
         { class: "grow" },
-        h("small", null, facts.join(" · ")),
+        h("small", null, details.join(" · ")),
         path && h("small", { class: "clip", title: path }, nameOf(path)),
       ),
       action,
