@@ -7,19 +7,19 @@ import { preview } from "../files/preview.js";
 
 /** @typedef {import("../shapes.js").Version} Version @typedef {{name: string, version: Version}} Side */
 
-const SHOWN = /^(image|audio|video)\/|pdf/;
+const PREVIEWABLE_TYPES = /^(image|audio|video)\/|pdf/;
 
 /** @param {string} path @param {Side[]} sides the two that are compared @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
 export async function facts(path, sides, signal) {
-  const isSeen = sides.some(({ version }) => SHOWN.test(version.content_type ?? "") && version.href);
-  const told = difference(sides.map(({ version }) => version));
-  if (!isSeen) {
+  const hasPreview = sides.some(({ version }) => PREVIEWABLE_TYPES.test(version.content_type ?? "") && version.href);
+  const summary = describeDifference(sides.map(({ version }) => version));
+  if (!hasPreview) {
     const type = sides.find(({ version }) => version.href)?.version.content_type;
-    return [h("div", { class: "nothing" }, icon(iconOf({ entry_type: 2, content_type: type })), h("p", null, told))];
+    return [h("div", { class: "nothing" }, icon(iconOf({ entry_type: 2, content_type: type })), h("p", null, summary))];
   }
-  const views = await Promise.all(sides.map((side) => view(path, side, signal)));
+  const views = await Promise.all(sides.map((side) => previewVersion(path, side, signal)));
   return [
-    h("p", { class: "soft" }, told),
+    h("p", { class: "soft" }, summary),
     h(
       "div",
       { class: "beside views" },
@@ -29,14 +29,14 @@ export async function facts(path, sides, signal) {
 }
 
 /** @param {string} path @param {Side} side @param {AbortSignal} signal */
-async function view(path, { name, version }, signal) {
+async function previewVersion(path, { name, version }, signal) {
   const { href, content_type: type, size: bytes } = version;
   if (!href) return h("div", { class: "nothing" }, icon("trash"), h("p", null, t`Deleted in this version`));
   return preview({ url: href, name: `${nameOf(path)}, ${name}`, type: type ?? "", size: bytes ?? 0 }, signal);
 }
 
 /** Summarizes how two versions differ. @param {Version[]} sides */
-function difference([left, right]) {
+function describeDifference([left, right]) {
   if (left.deleted || right.deleted) return t`One version is a deletion. Download the other version to review it.`;
   if (left.kind !== right.kind) return t`One version is a file and the other is a symbolic link.`;
   if (left.kind === "symlink") return t`One link points to ${left.target}, the other to ${right.target}.`;
