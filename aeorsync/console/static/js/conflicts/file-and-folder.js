@@ -9,13 +9,13 @@ import { keepBoth } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict */
 
-const SHOWN = 4;
+const MAX_LISTED_ITEMS = 4;
 
 /** @param {Conflict} conflict @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
 export async function fileAndFolder(conflict, signal) {
   const { path, versions } = conflict;
   /** @type {import("../shapes.js").Page} */
-  const { items, total } = await get(`${at(path)}/?limit=${SHOWN}`, signal);
+  const { items, total } = await get(`${at(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
   const inside = t`Contains ${some(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
   return [
@@ -42,7 +42,7 @@ export async function fileAndFolder(conflict, signal) {
       h(
         "section",
         { class: "version right", "aria-label": t`The folder` },
-        h("div", null, h("h3", null, t`The folder`), h("p", { class: "soft" }, inside + (total > SHOWN ? "…" : ""))),
+        h("div", null, h("h3", null, t`The folder`), h("p", { class: "soft" }, inside + (total > MAX_LISTED_ITEMS ? "…" : ""))),
         h("a", { class: "button", href: `#/files${encoded(path)}` }, t`Open`),
       ),
     ),
