@@ -12,91 +12,91 @@ import { decisions, resolveMany, undo } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 
-const MOST_LATELY = 5;
-const MOST_PEOPLE = 4;
+const MAX_RECENT_RESOLUTIONS = 5;
+const MAX_AUTHOR_OPTIONS = 4;
 /** The scroll position, restored when the next conflict is opened. */
-let scrolled = 0;
+let savedScrollTop = 0;
 
-const authorOf = (/** @type {Version} */ version) => personOf(version) ?? nodeOf(version);
+const authorOrNodeName = (/** @type {Version} */ version) => personOf(version) ?? nodeOf(version);
 
 /**
  * @param {string} folder whose conflicts are shown; "" for all
- * @param {(path: string, folder?: string) => string} link @param {() => unknown} changed
+ * @param {(path: string, folder?: string) => string} link @param {() => unknown} onChanged
  * @param {(path: string) => boolean} isPrivate these cannot be chosen
  */
-export function conflictList(folder, link, changed, isPrivate) {
+export function conflictList(folder, link, onChanged, isPrivate) {
   /** @type {Conflict[]} */
   let all = [];
   /** @type {Set<string>} */
-  const chosen = new Set();
-  const within = () => all.filter((item) => isIn(item.path, folder));
-  const open = () => within().filter(({ path }) => !isPrivate(path));
+  const selected = new Set();
+  const conflictsInFolder = () => all.filter((item) => isInFolder(item.path, folder));
+  const selectableConflicts = () => conflictsInFolder().filter(({ path }) => !isPrivate(path));
   const rows = h("ul", { class: "lines" });
   const box = h("input", { type: "checkbox" });
   const label = h("span");
-  const where = h("select", { "aria-label": t`Folder`, onchange: () => (location.hash = link("", where.value)) });
+  const folderSelect = h("select", { "aria-label": t`Folder`, onchange: () => (location.hash = link("", folderSelect.value)) });
   const resolve = h("button", { "aria-haspopup": "menu" }, t`Resolve…`);
-  const lately = h("section", { class: "lately", "aria-label": t`Recently resolved` });
+  const recentSection = h("section", { class: "lately", "aria-label": t`Recently resolved` });
   const element = h(
     "section",
     { class: "card list", "aria-label": t`Files in conflict` },
     h("header", null, h("label", { class: "check" }, box, label), resolve),
-    h("div", { class: "within" }, where),
+    h("div", { class: "within" }, folderSelect),
     rows,
-    lately,
+    recentSection,
   );
-  element.onscroll = () => (scrolled = element.scrollTop);
-  const tally = () => {
-    const items = open();
-    box.checked = chosen.size > 0 && chosen.size === items.length;
-    box.indeterminate = chosen.size > 0 && !box.checked;
-    resolve.disabled = !chosen.size;
-    label.textContent = chosen.size ? t`${count(chosen.size)} selected` : t`Select all`;
+  element.onscroll = () => (savedScrollTop = element.scrollTop);
+  const updateSelectionControls = () => {
+    const items = selectableConflicts();
+    box.checked = selected.size > 0 && selected.size === items.length;
+    box.indeterminate = selected.size > 0 && !box.checked;
+    resolve.disabled = !selected.size;
+    label.textContent = selected.size ? t`${count(selected.size)} selected` : t`Select all`;
   };
   box.onchange = () => {
-    chosen.clear();
-    if (box.checked) for (const { path } of open()) chosen.add(path);
+    selected.clear();
+    if (box.checked) for (const { path } of selectableConflicts()) selected.add(path);
     for (const other of rows.querySelectorAll("input")) other.checked = box.checked && !other.disabled;
-    tally();
+    updateSelectionControls();
   };
   resolve.onclick = () => {
-    const them = all.filter(({ path }) => chosen.has(path));
-    const go = (/** @type {(conflict: Conflict) => Version | "both"} */ choose) => () =>
-      resolveMany(them, choose).finally(changed);
-    const people = them
-      .map(({ versions }) => versions.map(authorOf))
+    const selectedConflicts = all.filter(({ path }) => selected.has(path));
+    const resolveWith = (/** @type {(conflict: Conflict) => Version | "both"} */ choose) => () =>
+      resolveMany(selectedConflicts, choose).finally(onChanged);
+    const people = selectedConflicts
+      .map(({ versions }) => versions.map(authorOrNodeName))
       .reduce((common, names) => common.filter((name) => names.filter((other) => other === name).length === 1));
     openMenu(
       resolve.getBoundingClientRect(),
       [
-        { label: t`Keep both versions of each file`, icon: "copy", go: go(() => "both") },
-        { label: t`Keep the current versions`, icon: "check", go: go(({ versions }) => versions[0]) },
-        ...people.slice(0, MOST_PEOPLE).map((name) => ({
+        { label: t`Keep both versions of each file`, icon: "copy", go: resolveWith(() => "both") },
+        { label: t`Keep the current versions`, icon: "check", go: resolveWith(({ versions }) => versions[0]) },
+        ...people.slice(0, MAX_AUTHOR_OPTIONS).map((name) => ({
           label: t`Keep the versions from ${name}`,
           icon: /** @type {const} */ ("access"),
-          go: go(({ versions }) => versions.find((version) => authorOf(version) === name) ?? versions[0]),
+          go: resolveWith(({ versions }) => versions.find((version) => authorOrNodeName(version) === name) ?? versions[0]),
         })),
       ],
       resolve,
     );
   };
-  const choose = (/** @type {string} */ path, /** @type {boolean} */ isChosen) => {
-    if (isChosen) chosen.add(path);
-    else chosen.delete(path);
-    tally();
+  const choose = (/** @type {string} */ path, /** @type {boolean} */ isSelected) => {
+    if (isSelected) selected.add(path);
+    else selected.delete(path);
+    updateSelectionControls();
   };
   return {
     element,
-    first: () => within()[0],
+    first: () => conflictsInFolder()[0],
     /** @param {Conflict[]} items @param {string} shown */
     draw(items, shown) {
       all = items;
-      const shownItems = within();
-      for (const gone of [...chosen]) if (!shownItems.some(({ path }) => path === gone)) chosen.delete(gone);
-      const folders = foldersOf(items, folder);
-      where.hidden = folders.length < 2;
+      const shownItems = conflictsInFolder();
+      for (const gone of [...selected]) if (!shownItems.some(({ path }) => path === gone)) selected.delete(gone);
+      const folders = countConflictsByFolder(items, folder);
+      folderSelect.hidden = folders.length < 2;
       refill(
-        where,
+        folderSelect,
         h("option", { value: "", selected: !folder }, t`All folders (${count(items.length)})`),
         folders.map(([name, size]) =>
           h("option", { value: name, selected: name === folder }, `${visible(name)} (${count(size)})`),
@@ -104,59 +104,59 @@ export function conflictList(folder, link, changed, isPrivate) {
       );
       refill(
         rows,
-        shownItems.map((item) => row(item, item.path === shown, chosen.has(item.path), link, isPrivate(item.path) ? null : choose)),
+        shownItems.map((item) => conflictRow(item, item.path === shown, selected.has(item.path), link, isPrivate(item.path) ? null : choose)),
         !shownItems.length && items.length > 0 && h("li", { class: "soft" }, t`No conflicts remain in this folder.`),
       );
       refill(
-        lately,
+        recentSection,
         decisions.length > 0 && h("h2", null, t`Recently resolved`),
         decisions
-          .slice(0, MOST_LATELY)
+          .slice(0, MAX_RECENT_RESOLUTIONS)
           .map((decision) =>
             h(
               "div",
               null,
               h("p", null, decision.text, h("small", null, moment(decision.at))),
-              h("button", { class: "quiet strong", onclick: doing(() => undo(decision).finally(changed)) }, t`Undo`),
+              h("button", { class: "quiet strong", onclick: doing(() => undo(decision).finally(onChanged)) }, t`Undo`),
             ),
           ),
       );
-      tally();
-      element.scrollTop = scrolled;
+      updateSelectionControls();
+      element.scrollTop = savedScrollTop;
     },
   };
 }
 
 /** @param {string} path @param {string} folder */
-const isIn = (path, folder) => !folder || folder === "/" || path.startsWith(`${folder}/`);
+const isInFolder = (path, folder) => !folder || folder === "/" || path.startsWith(`${folder}/`);
 
 /**
  * Lists folders with conflicts, and ancestors that contain several such folders.
  *
- * @param {Conflict[]} items @param {string} chosen @returns {[string, number][]}
+ * @param {Conflict[]} items @param {string} selected @returns {[string, number][]}
  */
-function foldersOf(items, chosen) {
+function countConflictsByFolder(items, selected) {
   /** @type {Map<string, number>} */
-  const sizes = new Map(chosen ? [[chosen, 0]] : []);
+  const sizes = new Map(selected ? [[selected, 0]] : []);
   const own = new Set(items.map(({ path }) => folderOf(path)));
   for (const { path } of items)
     for (let folder = folderOf(path); folder !== "/"; folder = folderOf(folder))
       sizes.set(folder, (sizes.get(folder) ?? 0) + 1);
-  const isTold = (/** @type {[string, number]} */ [folder, size]) => own.has(folder) || folder === chosen || size > 1;
-  return [...sizes].filter(isTold).sort(([one], [other]) => (one < other ? -1 : 1));
+  const isListed = (/** @type {[string, number]} */ [folder, size]) => own.has(folder) || folder === selected || size > 1;
+  return [...sizes].filter(isListed).sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
-/** @param {Conflict} item @param {boolean} isShown @param {boolean} isChosen @param {(path: string) => string} link @param {((path: string, isChosen: boolean) => void) | null} choose */
-function row({ path, versions, created_at: at }, isShown, isChosen, link, choose) {
+/** @param {Conflict} item @param {boolean} isShown @param {boolean} isSelected @param {(path: string) => string} link @param {((path: string, isChosen: boolean) => void) | null} choose */
+function conflictRow({ path, versions, created_at: at }, isShown, isSelected, link, choose) {
   const box = h("input", {
     type: "checkbox",
-    checked: isChosen,
+    checked: isSelected,
     disabled: !choose,
     "aria-label": t`Select ${visible(nameOf(path))}`,
     "data-key": `box ${path}`,
     onchange: () => choose?.(path, box.checked),
   });
-  const people = [...new Set(versions.map(authorOf))];
+  const people = [...new Set(versions.map(authorOrNodeName))];
   return h(
     "li",
     { class: isShown ? "shown" : null },
