@@ -2,7 +2,7 @@
 
 /** @typedef {[number, number]} Pair places of the same thing in both lists */
 
-const MOST_STEPS = 1000;
+const MAX_EDIT_DISTANCE = 1000;
 
 /**
  * Anchors on items that are unique in both lists, then uses the shortest edit script between anchors.
@@ -18,16 +18,16 @@ export function matches(a, b) {
   const [innerA, innerB] = [a.slice(start, a.length - end), b.slice(start, b.length - end)];
   return [
     ...Array.from({ length: start }, (_, at) => /** @type {Pair} */ ([at, at])),
-    ...inner(innerA, innerB).map(([x, y]) => /** @type {Pair} */ ([x + start, y + start])),
+    ...matchBetweenAnchors(innerA, innerB).map(([x, y]) => /** @type {Pair} */ ([x + start, y + start])),
     ...Array.from({ length: end }, (_, at) => /** @type {Pair} */ ([a.length - end + at, b.length - end + at])),
   ];
 }
 
 /** @param {string[]} a @param {string[]} b @returns {Pair[]} */
-function inner(a, b) {
+function matchBetweenAnchors(a, b) {
   if (!a.length || !b.length) return [];
-  const anchors = unique(a, b);
-  if (!anchors.length) return shortest(a, b);
+  const anchors = findUniqueAnchors(a, b);
+  if (!anchors.length) return myersDiff(a, b);
   /** @type {Pair[]} */
   const found = [];
   let [fromA, fromB] = [0, 0];
@@ -45,10 +45,10 @@ function inner(a, b) {
  *
  * @param {string[]} a @param {string[]} b @returns {Pair[]}
  */
-function unique(a, b) {
-  const inB = once(b);
-  const pairs = [...once(a)].flatMap(([thing, x]) => {
-    const y = inB.get(thing);
+function findUniqueAnchors(a, b) {
+  const inB = indexUniqueItems(b);
+  const pairs = [...indexUniqueItems(a)].flatMap(([item, x]) => {
+    const y = inB.get(item);
     return x < 0 || y === undefined || y < 0 ? [] : [{ x, y, before: /** @type {any} */ (null) }];
   });
   /** @type {typeof pairs} the last of the longest rows so far, by length */
@@ -69,12 +69,12 @@ function unique(a, b) {
   return found.reverse();
 }
 
-/** Maps each item to its index, or to -1 if it occurs more than once. @param {string[]} things */
-function once(things) {
+/** Maps each item to its index, or to -1 if it occurs more than once. @param {string[]} items */
+function indexUniqueItems(items) {
   /** @type {Map<string, number>} */
-  const places = new Map();
-  for (const [at, thing] of things.entries()) places.set(thing, places.has(thing) ? -1 : at);
-  return places;
+  const indexes = new Map();
+  for (const [at, item] of items.entries()) indexes.set(item, indexes.has(item) ? -1 : at);
+  return indexes;
 }
 
 /**
@@ -82,26 +82,26 @@ function once(things) {
  *
  * @param {string[]} a @param {string[]} b @returns {Pair[]}
  */
-function shortest(a, b) {
-  const most = Math.min(a.length + b.length, MOST_STEPS);
-  const reach = new Int32Array(2 * most + 3);
-  const middle = most + 1;
+function myersDiff(a, b) {
+  const maxSteps = Math.min(a.length + b.length, MAX_EDIT_DISTANCE);
+  const reach = new Int32Array(2 * maxSteps + 3);
+  const middle = maxSteps + 1;
   const trail = [];
-  for (let steps = 0; steps <= most; steps += 1) {
+  for (let steps = 0; steps <= maxSteps; steps += 1) {
     trail.push(reach.slice(middle - steps - 1, middle + steps + 2));
     for (let k = -steps; k <= steps; k += 2) {
       const isDown = k === -steps || (k !== steps && reach[middle + k - 1] < reach[middle + k + 1]);
       let x = isDown ? reach[middle + k + 1] : reach[middle + k - 1] + 1;
       while (x < a.length && x - k < b.length && a[x] === b[x - k]) x += 1;
       reach[middle + k] = x;
-      if (x >= a.length && x - k >= b.length) return back(trail, a.length, b.length);
+      if (x >= a.length && x - k >= b.length) return backtrackMatches(trail, a.length, b.length);
     }
   }
   return [];
 }
 
 /** @param {Int32Array[]} trail how far each diagonal got, by steps @param {number} x @param {number} y @returns {Pair[]} */
-function back(trail, x, y) {
+function backtrackMatches(trail, x, y) {
   /** @type {Pair[]} */
   const found = [];
   for (let steps = trail.length - 1; steps >= 0; steps -= 1) {
