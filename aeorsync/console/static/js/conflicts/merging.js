@@ -10,8 +10,8 @@ import { matches } from "./matching.js";
 
 /** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Part[]} */
 export function compare(left, right, base) {
-  const parts = base ? threeWays(left.lines, right.lines, base.lines) : twoWays(left.lines, right.lines);
-  return parts.flatMap((part) => (part.kind === "clash" ? narrowed(part) : part));
+  const parts = base ? threeWayHunks(left.lines, right.lines, base.lines) : twoWayHunks(left.lines, right.lines);
+  return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
 }
 
 /** The merged text. @param {Part[]} parts @param {Map<Part, Pick>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
@@ -22,18 +22,18 @@ export function merged(parts, picks, left, right, base) {
     if (pick === "two") return [...part.left, ...part.right];
     return pick === "right" ? part.right : part.left;
   });
-  const [a, b] = [left, right].map(({ charset, isMarked }) => ({ charset, isMarked }));
+  const [a, b] = [left, right].map(({ charset, isMarked: hasBom }) => ({ charset, isMarked: hasBom }));
   const isPlain = (/** @type {typeof a} */ form) => form.charset === "ascii";
   const form = isPlain(a)
     ? b
     : isPlain(b)
       ? a
-      : chosen(a, b, base && { charset: base.charset, isMarked: base.isMarked });
+      : preferChanged(a, b, base && { charset: base.charset, isMarked: base.isMarked });
   return {
     ...form,
     lines,
-    end: chosen(left.end, right.end, base && base.end),
-    isClosed: chosen(left.isClosed, right.isClosed, base && base.isClosed),
+    end: preferChanged(left.end, right.end, base && base.end),
+    isClosed: preferChanged(left.isClosed, right.isClosed, base && base.isClosed),
   };
 }
 
@@ -57,25 +57,25 @@ export function mergedAll([text, ...others], base) {
  * @param {Text} left @param {Text} right
  */
 export const fit = (left, right) =>
-  left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isAscii(left, right);
+  left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isEitherAscii(left, right);
 
 /** @param {Text} left @param {Text} right */
-const isAscii = (left, right) => [left, right].some(({ charset }) => charset === "ascii");
+const isEitherAscii = (left, right) => [left, right].some(({ charset }) => charset === "ascii");
 
 /**
  * Prefers the side that differs from the base.
  *
  * @template T @param {T} left @param {T} right @param {T | null} base @returns {T}
  */
-function chosen(left, right, base) {
+function preferChanged(left, right, base) {
   return base !== null && JSON.stringify(left) === JSON.stringify(base) ? right : left;
 }
 
 /** @typedef {{side: "left" | "right", from: number, to: number, lines: string[]}} Change lines of the base, and what they became */
 
 /** @param {string[]} left @param {string[]} right @param {string[]} base @returns {Part[]} */
-function threeWays(left, right, base) {
-  const changes = [...changesOf(left, "left", base), ...changesOf(right, "right", base)];
+function threeWayHunks(left, right, base) {
+  const changes = [...diffAgainstBase(left, "left", base), ...diffAgainstBase(right, "right", base)];
   changes.sort((one, other) => one.from - other.from || one.to - other.to);
   /** @type {Part[]} */
   const parts = [];
@@ -84,7 +84,7 @@ function threeWays(left, right, base) {
     const group = changes.splice(0, 1);
     const { from } = group[0];
     let { to } = group[0];
-    while (changes.length && meets(changes[0], group[group.length - 1], to)) {
+    while (changes.length && changesOverlap(changes[0], group[group.length - 1], to)) {
       to = Math.max(to, changes[0].to);
       group.push(...changes.splice(0, 1));
     }
@@ -94,14 +94,14 @@ function threeWays(left, right, base) {
       return kept.flat().concat(base.slice(own.at(-1)?.to ?? from, to));
     };
     if (from > done) parts.push({ kind: "same", base: base.slice(done, from), left: [], right: [] });
-    parts.push(judged(base.slice(from, to), version("left"), version("right")));
+    parts.push(classifyHunk(base.slice(from, to), version("left"), version("right")));
     done = to;
   }
   return done < base.length ? [...parts, { kind: "same", base: base.slice(done), left: [], right: [] }] : parts;
 }
 
 /** @param {string[]} version @param {"left" | "right"} side @param {string[]} base @returns {Change[]} */
-function changesOf(version, side, base) {
+function diffAgainstBase(version, side, base) {
   /** @type {Change[]} */
   const changes = [];
   let [from, first] = [0, 0];
@@ -117,11 +117,11 @@ function changesOf(version, side, base) {
  *
  * @param {Change} next @param {Change} last @param {number} end
  */
-const meets = (next, last, end) =>
+const changesOverlap = (next, last, end) =>
   next.from < end || (next.from === end && (next.from === next.to || last.from === last.to));
 
 /** @param {string[]} left @param {string[]} right @returns {Part[]} */
-function twoWays(left, right) {
+function twoWayHunks(left, right) {
   /** @type {Part[]} */
   const parts = [];
   let [l, r] = [0, 0];
@@ -129,21 +129,21 @@ function twoWays(left, right) {
   for (const [toLeft, toRight] of [...matches(left, right), end]) {
     if (toLeft > l || toRight > r)
       parts.push({ kind: "clash", base: [], left: left.slice(l, toLeft), right: right.slice(r, toRight) });
-    if (toLeft < left.length) grow(parts, left[toLeft]);
+    if (toLeft < left.length) appendUnchangedLine(parts, left[toLeft]);
     [l, r] = [toLeft + 1, toRight + 1];
   }
   return parts;
 }
 
 /** @param {Part[]} parts @param {string} line */
-function grow(parts, line) {
+function appendUnchangedLine(parts, line) {
   const last = parts[parts.length - 1];
   if (last?.kind === "same") last.base.push(line);
   else parts.push({ kind: "same", base: [line], left: [], right: [] });
 }
 
 /** @param {string[]} base @param {string[]} left @param {string[]} right @returns {Part} */
-function judged(base, left, right) {
+function classifyHunk(base, left, right) {
   const equal = (/** @type {string[]} */ a, /** @type {string[]} */ b) =>
     a.length === b.length && a.every((line, at) => line === b[at]);
   const kind = equal(left, right) ? "both" : equal(base, right) ? "left" : equal(base, left) ? "right" : "clash";
@@ -155,17 +155,17 @@ function judged(base, left, right) {
  *
  * @param {Part} clash @returns {Part[]}
  */
-function narrowed({ base, left, right }) {
-  const most = Math.min(left.length, right.length);
+function trimCommonLines({ base, left, right }) {
+  const maxCommon = Math.min(left.length, right.length);
   let start = 0;
-  while (start < most && left[start] === right[start]) start += 1;
+  while (start < maxCommon && left[start] === right[start]) start += 1;
   let end = 0;
-  while (end < most - start && left[left.length - 1 - end] === right[right.length - 1 - end]) end += 1;
-  const alike = (/** @type {string[]} */ lines) =>
+  while (end < maxCommon - start && left[left.length - 1 - end] === right[right.length - 1 - end]) end += 1;
+  const commonHunk = (/** @type {string[]} */ lines) =>
     lines.length ? [/** @type {Part} */ ({ kind: "both", base: [], left: lines, right: lines })] : [];
   return [
-    ...alike(left.slice(0, start)),
+    ...commonHunk(left.slice(0, start)),
     { kind: "clash", base, left: left.slice(start, left.length - end), right: right.slice(start, right.length - end) },
-    ...alike(left.slice(left.length - end)),
+    ...commonHunk(left.slice(left.length - end)),
   ];
 }
