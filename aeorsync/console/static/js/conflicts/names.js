@@ -6,12 +6,12 @@ import { date } from "../parts/words.js";
 /** @typedef {import("../shapes.js").Version} Version */
 
 /** User and node names seen so far. @type {Set<string>} */
-const proper = new Set();
+const properNames = new Set();
 /** @param {string | null | undefined} name */
-const seen = (name) => (name ? (proper.add(name), name) : null);
+const recordProperName = (name) => (name ? (properNames.add(name), name) : null);
 
 /** Whether a text starts with a user or node name rather than a description. @param {string} text */
-export const isProper = (text) => [...proper].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
+export const isProper = (text) => [...properNames].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
 
 /**
  * Returns a version's author. A key without a specific user is identified by its label.
@@ -20,11 +20,11 @@ export const isProper = (text) => [...proper].some((name) => text === name || te
  */
 export function personOf({ author }) {
   if (!author) return null;
-  return seen(author.username && author.username !== "root" ? author.username : author.label || author.username);
+  return recordProperName(author.username && author.username !== "root" ? author.username : author.label || author.username);
 }
 
 /** @param {Version} version */
-export const nodeOf = (version) => seen(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
+export const nodeOf = (version) => recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
 
 /** @param {Version} version */
 export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
@@ -36,20 +36,20 @@ export const begun = (name) => (isProper(name) ? name : capital(name));
 export function namesOf(versions) {
   // "root" does not identify a person, since anyone may hold the root key.
   const person = (/** @type {Version} */ version) => (personOf(version) === "root" ? null : personOf(version));
-  const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ place) =>
-    person(version) && place && place !== person(version) ? t`${person(version)} on ${place}` : (person(version) ?? place);
-  const ways = [
+  const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ origin) =>
+    person(version) && origin && origin !== person(version) ? t`${person(version)} on ${origin}` : (person(version) ?? origin);
+  const namingStrategies = [
     personOf,
     (/** @type {Version} */ version) => person(version) ?? nodeOf(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
     (/** @type {Version} */ version) => on(version, nodeOf(version)),
     (/** @type {Version} */ version) => t`the version from ${date(timeOf(version))}`,
   ];
-  for (const way of ways) {
-    const names = versions.map(way);
+  for (const strategy of namingStrategies) {
+    const names = versions.map(strategy);
     if (names.every(Boolean) && new Set(names).size === versions.length) return /** @type {string[]} */ (names);
   }
-  const inTime = [...versions].sort((one, other) => one.updated_at - other.updated_at);
+  const chronological = [...versions].sort((one, other) => one.updated_at - other.updated_at);
   const words = versions.length === 2 ? [t`the earlier version`, t`the later version`] : [];
-  return versions.map((version) => words[inTime.indexOf(version)] ?? t`version ${inTime.indexOf(version) + 1}`);
+  return versions.map((version) => words[chronological.indexOf(version)] ?? t`version ${chronological.indexOf(version) + 1}`);
 }
