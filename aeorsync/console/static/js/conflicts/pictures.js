@@ -8,16 +8,16 @@ import { begun } from "./names.js";
 /** @typedef {{name: string, version: import("../shapes.js").Version}} Side */
 
 /** The selected comparison mode, kept while the page is open. */
-let isOver = false;
+let isOverlayMode = false;
 
 /** @param {string} path @param {Side[]} sides */
 export function pictures(path, sides) {
   const figures = sides.map(({ name, version }, side) => {
-    const measures = h("small", null, "");
-    const picture = h("img", { src: version.href, alt: `${nameOf(path)}, ${name}`, decoding: "async" });
-    picture.onload = () => (measures.textContent = `${picture.naturalWidth} × ${picture.naturalHeight}`);
-    const caption = h("figcaption", null, begun(name), " ", measures);
-    return h("figure", { class: side ? "right" : "left" }, withPixelLimit(picture), caption);
+    const dimensions = h("small", null, "");
+    const image = h("img", { src: version.href, alt: `${nameOf(path)}, ${name}`, decoding: "async" });
+    image.onload = () => (dimensions.textContent = `${image.naturalWidth} × ${image.naturalHeight}`);
+    const caption = h("figcaption", null, begun(name), " ", dimensions);
+    return h("figure", { class: side ? "right" : "left" }, withPixelLimit(image), caption);
   });
   const line = h("input", {
     type: "range",
@@ -36,8 +36,8 @@ export function pictures(path, sides) {
   );
   const move = () => stage.style.setProperty("--line-at", `${line.value}%`);
   line.oninput = move;
-  const lay = (/** @type {boolean} */ over) => {
-    isOver = over;
+  const setOverlayMode = (/** @type {boolean} */ over) => {
+    isOverlayMode = over;
     stage.classList.toggle("over", over);
     slider.hidden = !over;
   };
@@ -45,17 +45,17 @@ export function pictures(path, sides) {
     h(
       "label",
       null,
-      h("input", { type: "radio", name: "pictures", checked: isOver === over, onchange: () => lay(over) }),
+      h("input", { type: "radio", name: "pictures", checked: isOverlayMode === over, onchange: () => setOverlayMode(over) }),
       label,
     );
   move();
-  lay(isOver);
-  const ways = h(
+  setOverlayMode(isOverlayMode);
+  const modeSelector = h(
     "fieldset",
     { class: "ways" },
     h("legend", { class: "unseen" }, t`Comparison mode`),
     choice(false, t`Side by side`),
     choice(true, t`Overlay`),
   );
-  return [ways, stage, slider];
+  return [modeSelector, stage, slider];
 }
