@@ -4,8 +4,8 @@ import { readText } from "./texts.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
 
-const MOST_TEXT = 1_000_000;
-const NO_TEXT = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|opendocument/;
+const MAX_TEXT_BYTES = 1_000_000;
+const BINARY_TYPES = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|opendocument/;
 
 /**
  * Returns a version's text, or null if it is binary or too large to compare.
@@ -13,8 +13,8 @@ const NO_TEXT = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|opend
  * @param {Version} version @param {AbortSignal} signal
  */
 export async function textOf({ kind, deleted, size, content_type: type, href }, signal) {
-  const isShort = kind === "file" && !deleted && (size ?? 0) <= MOST_TEXT && !NO_TEXT.test(type ?? "");
-  return isShort && href ? fetchText(href, signal) : null;
+  const isComparable = kind === "file" && !deleted && (size ?? 0) <= MAX_TEXT_BYTES && !BINARY_TYPES.test(type ?? "");
+  return isComparable && href ? fetchText(href, signal) : null;
 }
 
 /** @param {string} href @param {AbortSignal} signal */
