@@ -9,51 +9,51 @@ import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
-/** @typedef {{text: string, at: number, versions: Record<string, string>}} Decision paths, and the version that resolved each */
+/** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
 
-/** Resolutions made in this window, newest first. @type {Decision[]} */
+/** Resolutions made in this window, newest first. @type {Resolution[]} */
 export const decisions = recall("decisions") ?? [];
 
 /** Resolutions started by this page. Their events may arrive before the response. @type {Set<string>} */
 export const ours = new Set();
 
-const MOST = 1000;
+const MAX_PATHS_PER_REQUEST = 1000;
 
 /** @param {string} text @param {Record<string, string>} versions */
-function tell(text, versions) {
-  const decision = { text, at: Date.now(), versions };
+function recordResolution(text, versions) {
+  const resolution = { text, at: Date.now(), versions };
   if (!Object.keys(versions).length) return note(text);
-  decisions.unshift(decision);
+  decisions.unshift(resolution);
   retain("decisions", decisions);
-  note(text, { label: t`Undo`, go: () => undo(decision) });
+  note(text, { label: t`Undo`, go: () => undo(resolution) });
 }
 
-/** @param {Decision} decision */
-export async function undo(decision) {
-  const paths = Object.entries(decision.versions);
+/** @param {Resolution} resolution */
+export async function undo(resolution) {
+  const paths = Object.entries(resolution.versions);
   if (paths.length === 1) {
     const [[path, version]] = paths;
     await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
   } else {
-    for (let from = 0; from < paths.length; from += MOST) {
+    for (let from = 0; from < paths.length; from += MAX_PATHS_PER_REQUEST) {
       /** @type {{items: {resolved: boolean, error: string}[]}} */
       const { items } = await call("POST", "/sync/conflicts", {
-        json: { undo: Object.fromEntries(paths.slice(from, from + MOST)) },
+        json: { undo: Object.fromEntries(paths.slice(from, from + MAX_PATHS_PER_REQUEST)) },
       });
       const left = items.filter((item) => !item.resolved);
       if (left.length) throw new Error(`${some(left.length, "file")} ${t`left unchanged`}: ${left[0].error}.`);
     }
   }
-  decisions.splice(decisions.indexOf(decision), 1);
+  decisions.splice(decisions.indexOf(resolution), 1);
   retain("decisions", decisions);
   note(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */
-function resolve({ path, etag }, json) {
+function postResolution({ path, etag }, json) {
   ours.add(path);
   const url = `/sync/conflicts${encoded(path)}`;
-  return call("POST", url, { json, fields: { "If-Match": etag } }).catch((error) => overtaken(error, path));
+  return call("POST", url, { json, fields: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
 }
 
 /**
@@ -61,18 +61,18 @@ function resolve({ path, etag }, json) {
  *
  * @param {unknown} error @param {string} path @returns {never}
  */
-function overtaken(error, path) {
+function throwResolutionError(error, path) {
   ours.delete(path);
-  const isOver = error instanceof Refusal && (error.status === 404 || error.status === 412);
-  throw isOver ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
+  const isOutdated = error instanceof Refusal && (error.status === 404 || error.status === 412);
+  throw isOutdated ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
 }
 
 /** @param {Conflict} conflict @param {Version} version */
 export async function keep(conflict, version) {
   const { path, versions } = conflict;
-  const { version: done } = await resolve(conflict, { pick: version.id });
+  const { version: done } = await postResolution(conflict, { pick: version.id });
   const name = namesOf(versions)[versions.indexOf(version)];
-  tell(
+  recordResolution(
     version.deleted
       ? t`Deleted ${visible(nameOf(path))}.`
       : isProper(name) || name === nodeOf(version)
@@ -88,20 +88,20 @@ export async function keep(conflict, version) {
  * @param {Conflict} conflict
  */
 export async function keepBoth(conflict) {
-  const { version, copies } = await resolve(conflict, { keep_both: "" });
+  const { version, copies } = await postResolution(conflict, { keep_both: "" });
   const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
-  tell(t`Kept ${visible(nameOf(conflict.path))} and saved ${list(names)} next to it.`, { [conflict.path]: version });
+  recordResolution(t`Kept ${visible(nameOf(conflict.path))} and saved ${list(names)} next to it.`, { [conflict.path]: version });
 }
 
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
 export async function combine({ path, etag, versions }, bytes) {
-  const fields = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
+  const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   ours.add(path);
-  const answer = await send("PUT", at(path), { body: bytes, fields }).catch((error) => overtaken(error, path));
-  const stored = await answer.json();
+  const response = await send("PUT", at(path), { body: bytes, fields: headers }).catch((error) => throwResolutionError(error, path));
+  const stored = await response.json();
   const now = (await send("HEAD", at(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  tell(t`Merged both versions of ${visible(nameOf(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  recordResolution(t`Merged both versions of ${visible(nameOf(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */
@@ -111,8 +111,8 @@ export async function resolveMany(conflicts, choose) {
   // A bulk request carries no ETags, so it would discard versions that the user has not seen.
   const done = await each(conflicts, async (conflict) => {
     const choice = choose(conflict);
-    const { version } = await resolve(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });
+    const { version } = await postResolution(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });
     versions[conflict.path] = version;
   });
-  if (done.length) tell(t`${some(done.length, "conflict")} resolved.`, versions);
+  if (done.length) recordResolution(t`${some(done.length, "conflict")} resolved.`, versions);
 }
