@@ -12,14 +12,14 @@
  * @property {boolean} isClosed whether the last line ends, too
  */
 
-const MARKS = /** @type {[Charset, number[]][]} */ ([
+const BYTE_ORDER_MARKS = /** @type {[Charset, number[]][]} */ ([
   ["utf-8", [0xef, 0xbb, 0xbf]],
   ["utf-16le", [0xff, 0xfe]],
   ["utf-16be", [0xfe, 0xff]],
 ]);
-const LETTERS = new TextDecoder("windows-1252").decode(Uint8Array.from({ length: 256 }, (_, byte) => byte));
-const BYTES = new Map([...LETTERS].map((letter, byte) => [letter, byte]));
-const ENDS = ["\n", "\r\n", "\r"];
+const WINDOWS_1252_CHARACTERS = new TextDecoder("windows-1252").decode(Uint8Array.from({ length: 256 }, (_, byte) => byte));
+const WINDOWS_1252_BYTES = new Map([...WINDOWS_1252_CHARACTERS].map((letter, byte) => [letter, byte]));
+const LINE_ENDINGS = ["\n", "\r\n", "\r"];
 
 /**
  * Returns null if the bytes are not text or cannot be re-encoded exactly.
@@ -27,22 +27,22 @@ const ENDS = ["\n", "\r\n", "\r"];
  * @param {Uint8Array} bytes @returns {Text | null}
  */
 export function readText(bytes) {
-  const mark = MARKS.find(([, first]) => first.every((byte, at) => bytes[at] === byte));
+  const mark = BYTE_ORDER_MARKS.find(([, first]) => first.every((byte, at) => bytes[at] === byte));
   const body = mark ? bytes.subarray(mark[1].length) : bytes;
-  const charset = mark?.[0] ?? charsetOf(body);
-  const content = decoded(body, charset);
+  const charset = mark?.[0] ?? detectCharset(body);
+  const content = decodeStrictly(body, charset);
   if (content === null || content.includes("\0")) return null;
-  const text = { ...split(content), charset, isMarked: !!mark };
-  const again = writeText(text);
-  return again.length === bytes.length && again.every((byte, at) => byte === bytes[at]) ? text : null;
+  const text = { ...splitLines(content), charset, isMarked: !!mark };
+  const roundTrip = writeText(text);
+  return roundTrip.length === bytes.length && roundTrip.every((byte, at) => byte === bytes[at]) ? text : null;
 }
 
 /** @param {Text} text @returns {Uint8Array<ArrayBuffer>} */
-export function writeText({ lines, charset, isMarked, end, isClosed }) {
+export function writeText({ lines, charset, isMarked: hasBom, end, isClosed: hasFinalNewline }) {
   const last = lines.length - 1;
-  const content = lines.map((line, at) => (hasEnd(line) || (at === last && !isClosed) ? line : line + end)).join("");
-  const mark = isMarked ? (MARKS.find(([name]) => name === charset)?.[1] ?? []) : [];
-  const body = encoded(content, charset);
+  const content = lines.map((line, at) => (hasEnd(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
+  const mark = hasBom ? (BYTE_ORDER_MARKS.find(([name]) => name === charset)?.[1] ?? []) : [];
+  const body = encodeString(content, charset);
   const bytes = new Uint8Array(mark.length + body.length);
   bytes.set(mark);
   bytes.set(body, mark.length);
@@ -53,18 +53,18 @@ export function writeText({ lines, charset, isMarked, end, isClosed }) {
 export const hasEnd = (line) => /[\r\n]$/.test(line);
 
 /** @param {Uint8Array} bytes @returns {Charset} */
-function charsetOf(bytes) {
+function detectCharset(bytes) {
   const zeros = [0, 0];
   for (const [at, byte] of bytes.entries()) if (!byte) zeros[at % 2] += 1;
-  const most = bytes.length / 4;
-  if (bytes.length % 2 === 0 && Math.max(...zeros) > most && Math.min(...zeros) === 0)
+  const threshold = bytes.length / 4;
+  if (bytes.length % 2 === 0 && Math.max(...zeros) > threshold && Math.min(...zeros) === 0)
     return zeros[1] ? "utf-16le" : "utf-16be";
   if (bytes.every((byte) => byte < 0x80)) return "ascii";
-  return decoded(bytes, "utf-8") === null ? "8-bit" : "utf-8";
+  return decodeStrictly(bytes, "utf-8") === null ? "8-bit" : "utf-8";
 }
 
 /** @param {Uint8Array} bytes @param {Charset} charset */
-function decoded(bytes, charset) {
+function decodeStrictly(bytes, charset) {
   const name = charset === "8-bit" ? "windows-1252" : charset === "ascii" ? "utf-8" : charset;
   try {
     return new TextDecoder(name, { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -74,8 +74,8 @@ function decoded(bytes, charset) {
 }
 
 /** @param {string} content @param {Charset} charset */
-function encoded(content, charset) {
-  if (charset === "8-bit") return Uint8Array.from(content, (letter) => BYTES.get(letter) ?? 0x3f);
+function encodeString(content, charset) {
+  if (charset === "8-bit") return Uint8Array.from(content, (letter) => WINDOWS_1252_BYTES.get(letter) ?? 0x3f);
   if (!charset.startsWith("utf-16")) return new TextEncoder().encode(content);
   const bytes = new DataView(new ArrayBuffer(content.length * 2));
   for (let at = 0; at < content.length; at += 1)
@@ -83,16 +83,16 @@ function encoded(content, charset) {
   return new Uint8Array(bytes.buffer);
 }
 
-/** @param {string} content @returns {{lines: string[], end: string, isClosed: boolean}} */
-function split(content) {
+/** @param {string} content @returns {{lines: string[], end: string, hasFinalNewline: boolean}} */
+function splitLines(content) {
   const pieces = content.match(/[^\n]*\n|[^\n]+$/g) ?? [];
   const windows = pieces.filter((line) => line.endsWith("\r\n")).length;
   const unix = pieces.filter((line) => line.endsWith("\n")).length - windows;
   const end = windows + unix === 0 && content.includes("\r") ? "\r" : windows > unix ? "\r\n" : "\n";
   const all = end === "\r" ? (content.match(/[^\r]*\r|[^\r]+$/g) ?? []) : pieces;
-  const isClosed = !all.length || hasEnd(all[all.length - 1]);
-  return { lines: all.map((line) => (endOf(line) === end ? line.slice(0, -end.length) : line)), end, isClosed };
+  const hasFinalNewline = !all.length || hasEnd(all[all.length - 1]);
+  return { lines: all.map((line) => (lineEndingOf(line) === end ? line.slice(0, -end.length) : line)), end, hasFinalNewline };
 }
 
 /** @param {string} line */
-const endOf = (line) => (line.endsWith("\r\n") ? "\r\n" : (ENDS.find((end) => line.endsWith(end)) ?? ""));
+const lineEndingOf = (line) => (line.endsWith("\r\n") ? "\r\n" : (LINE_ENDINGS.find((end) => line.endsWith(end)) ?? ""));
