@@ -23,202 +23,202 @@ import { showPictures } from "./viewer.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").Choice} Choice */
 /**
- * @typedef {object} Here
+ * @typedef {object} BrowserLocation
  * @property {string} path
  * @property {string | null} snapshot
- * @property {string} found what is looked for
+ * @property {string} searchQuery what is looked for
  * @property {string | null} shown the file beside the list
  * @property {(to: string, more?: Record<string, string | null>) => string} link
  */
 
 /** The sort order last selected in this browser. */
-const [sort, way] = (localStorage.getItem("order") ?? "").split(" ");
+const [savedSort, savedDirection] = (localStorage.getItem("order") ?? "").split(" ");
 /** @type {import("./listing.js").Order} */
-const order = { sort: sort === "mtime" || sort === "size" ? sort : "name", order: way === "desc" ? way : "asc" };
+const order = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort : "name", order: savedDirection === "desc" ? savedDirection : "asc" };
 /**
  * Saved list positions, restored when the user navigates back.
  *
  * @type {Map<string, {listing: Listing, spot: import("./rows.js").Spot}>}
  */
-const visited = new Map();
-const MOST_VISITED = 10;
+const visitedListings = new Map();
+const MAX_VISITED_LISTINGS = 10;
 /** Whether to refocus the previous row, after keyboard navigation or closing a preview. */
-let isBack = false;
+let shouldRestoreFocus = false;
 
-/** @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {AbortSignal} signal */
-export function browse(bar, place, here, signal) {
-  const { path, snapshot, found, link } = here;
-  const { listing, spot } = visit(here, () => arrived(), signal);
+/** @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {AbortSignal} signal */
+export function browse(bar, container, current, signal) {
+  const { path, snapshot, searchQuery, link } = current;
+  const { listing, spot } = getOrCreateListing(current, () => onLoaded(), signal);
   const hrefOf = (/** @type {Entry} */ entry) =>
-    entry.entry_type === 3 ? link(entry.path) : link(path, { show: found ? entry.path : entry.name, find: found });
+    entry.entry_type === 3 ? link(entry.path) : link(path, { show: searchQuery ? entry.path : entry.name, find: searchQuery });
   const open = (/** @type {Entry} */ entry) => (location.hash = hrefOf(entry));
 
-  const chosen = new Chosen(listing, () => update());
-  const { clear } = chosen;
+  const selection = new Chosen(listing, () => update());
+  const { clear } = selection;
 
   /** Keep the focus on a renamed file at its new position. @param {string} path */
-  const stay = (path) => listing.load().then(() => rows.to(path), problem);
+  const refocusAfterRename = (path) => listing.load().then(() => rows.to(path), problem);
 
-  const choices = (/** @type {Entry} */ entry) => {
+  const menuItems = (/** @type {Entry} */ entry) => {
     // The listed row also carries the permissions of a limited key.
     const known = listing.known().find(({ path: other }) => other === entry.path) ?? entry;
-    return choicesOf(known, snapshot, () => open(known), link);
+    return entryMenuItems(known, snapshot, () => open(known), link);
   };
-  const along = (/** @type {Entry} */ entry) => (chosen.has(entry) ? chosen.entries : [entry]);
-  const choicesOfAll = (/** @type {Entry} */ entry) =>
-    chosen.has(entry) && chosen.size > 1 && !chosen.isBusy ? choicesOfMany(chosen, snapshot) : choices(entry);
+  const affectedEntries = (/** @type {Entry} */ entry) => (selection.has(entry) ? selection.entries : [entry]);
+  const selectionMenuItems = (/** @type {Entry} */ entry) =>
+    selection.has(entry) && selection.size > 1 && !selection.isBusy ? choicesOfMany(selection, snapshot) : menuItems(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
-    !snapshot && !chosen.isBusy && along(entry).every((one) => may(one, "u") && !isSign(one)) && carry(event, along(entry));
+    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => may(one, "u") && !isSign(one)) && carry(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
       if (signal.aborted) return;
-      if (!here.shown) rows.to(last.path);
-      else if (last.path !== here.shown) open(last);
+      if (!current.shown) rows.to(last.path);
+      else if (last.path !== current.shown) open(last);
     });
   const rows = rowList({
-    label: found ? t`Search results for ${found}` : t`Files in ${path}`,
+    label: searchQuery ? t`Search results for ${searchQuery}` : t`Files in ${path}`,
     listing,
     spot,
     draw: (entry) =>
       drawRow(entry, {
-        isChosen: !!entry && chosen.has(entry),
-        isShown: !!entry && here.shown === entry.path,
-        withFolder: !!found,
+        isChosen: !!entry && selection.has(entry),
+        isShown: !!entry && current.shown === entry.path,
+        withFolder: !!searchQuery,
         href: entry ? hrefOf(entry) : "",
-        choose: chosen.pick,
-        ...{ snapshot, choices, choicesOfAll, enlarge, drag },
+        choose: selection.pick,
+        ...{ snapshot, choices: menuItems, choicesOfAll: selectionMenuItems, enlarge, drag },
       }),
     press: (event, entry) => {
-      const some = () => (chosen.size ? chosen.entries : [entry]);
-      const mayDelete = () => !snapshot && !chosen.isBusy && some().every((one) => may(one, "d"));
-      const acts = /** @type {Record<string, () => unknown>} */ ({
+      const targets = () => (selection.size ? selection.entries : [entry]);
+      const canDelete = () => !snapshot && !selection.isBusy && targets().every((one) => may(one, "d"));
+      const keyActions = /** @type {Record<string, () => unknown>} */ ({
         Enter: () => open(entry),
-        " ": () => chosen.pick(entry, event.shiftKey),
-        Backspace: () => ((isBack = true), (location.hash = link(folderOf(path)))),
-        F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, stay),
+        " ": () => selection.pick(entry, event.shiftKey),
+        Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(folderOf(path)))),
+        F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
-        Delete: () => !event.repeat && mayDelete() && (remove(some()).catch(problem), clear()),
+        Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(problem), clear()),
       });
-      const act = acts[event.key];
-      if (act) act();
-      return !!act;
+      const keyAction = keyActions[event.key];
+      if (keyAction) keyAction();
+      return !!keyAction;
     },
   });
-  rows.view.classList.toggle("found", !!found);
+  rows.view.classList.toggle("found", !!searchQuery);
   /** @param {KeyboardEvent} event */
-  const pressAll = (event) => {
+  const handleSelectAllKey = (event) => {
     const isAll = (event.ctrlKey || event.metaKey) && event.key === "a";
     const isInText = event.target instanceof Element && event.target.closest("[type=search], dialog, .details");
     if (!isAll || isInText) return;
     event.preventDefault();
-    chosen.all();
+    selection.all();
   };
-  addEventListener("keydown", pressAll, { signal });
+  addEventListener("keydown", handleSelectAllKey, { signal });
 
-  const arrived = () => {
+  const onLoaded = () => {
     const known = new Set(listing.isWhole ? listing.known().map((entry) => entry.path) : []);
-    if (listing.isWhole) chosen.drop(chosen.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
-    refill(nothing, listing.total === 0 && (listing.isGone && !found ? notHere(here) : nothingIn(here, listing)));
+    if (listing.isWhole) selection.drop(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
+    refill(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
-    const toSign = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
-    if (listing.isGone && !found) isSignAt(path, snapshot).then((is) => is && toSign(), problem);
+    const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
+    if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), problem);
   };
   const update = () => {
     const known = listing.known();
     const files = known.filter(({ entry_type: type }) => type !== 3);
     rows.view.classList.toggle("pictures", 2 * files.filter(isPicture).length > files.length);
-    const mayAdd = !known.length || known.some((entry) => may(entry, "c"));
-    toolbar(bar, { path, snapshot, found, chosen, listing, mayAdd, link });
-    everything.checked = chosen.size > 0 && chosen.size >= listing.length;
-    everything.indeterminate = chosen.size > 0 && !everything.checked;
-    everything.disabled = !listing.length;
+    const canAdd = !known.length || known.some((entry) => may(entry, "c"));
+    toolbar(bar, { path, snapshot, found: searchQuery, chosen: selection, listing, mayAdd: canAdd, link });
+    selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;
+    selectAllBox.indeterminate = selection.size > 0 && !selectAllBox.checked;
+    selectAllBox.disabled = !listing.length;
     rows.update(true);
   };
-  const nothing = document.createElement("div");
-  const tickAll = () => (everything.checked ? chosen.all() : clear());
-  const everything = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: tickAll });
-  const sorted = () => {
+  const emptyArea = document.createElement("div");
+  const toggleAll = () => (selectAllBox.checked ? selection.all() : clear());
+  const selectAllBox = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: toggleAll });
+  const onSortChanged = () => {
     localStorage.setItem("order", `${order.sort} ${order.order}`);
     rows.top();
     listing.sort().catch(problem);
   };
-  printWhole(place, listing, signal);
-  place.replaceChildren(heads(everything, found ? null : order, sorted), rows.view, nothing);
-  if (listing.length) arrived();
+  printWhole(container, listing, signal);
+  container.replaceChildren(heads(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
+  if (listing.length) onLoaded();
   else update();
-  const goBack = () => {
-    if (!isBack || here.shown || !listing.length) return;
-    isBack = false;
+  const restoreFocus = () => {
+    if (!shouldRestoreFocus || current.shown || !listing.length) return;
+    shouldRestoreFocus = false;
     rows.focus();
   };
-  goBack();
+  restoreFocus();
 
-  const load = () => listing.load().then(goBack, problem);
+  const load = () => listing.load().then(restoreFocus, problem);
   load();
   // The first search makes the node index all file contents.
-  repeat(3000, signal, () => found && listing.indexed < 1 && load());
+  repeat(3000, signal, () => searchQuery && listing.indexed < 1 && load());
   let [timer, last] = [0, -Infinity];
-  listen(signal, (news) => {
-    if (snapshot || !concerns(news, found ? "/" : path)) return;
-    if (news.type === "entries_deleted") {
-      const gone = news.payload.entries.map((/** @type {Entry} */ entry) => entry.path);
-      chosen.drop(gone);
-      listing.drop(new Set(gone));
+  listen(signal, (nodeEvent) => {
+    if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
+    if (nodeEvent.type === "entries_deleted") {
+      const deletedPaths = nodeEvent.payload.entries.map((/** @type {Entry} */ entry) => entry.path);
+      selection.drop(deletedPaths);
+      listing.drop(new Set(deletedPaths));
     }
     if (timer) return;
     // The node is slow to sort a large folder, so reload it less often during frequent changes.
-    const rest = last + 4 * listing.took - performance.now();
+    const delayMs = last + 4 * listing.took - performance.now();
     timer = setTimeout(
       () => {
         [timer, last] = [0, performance.now()];
         if (!signal.aborted) load();
       },
-      Math.max(250, rest),
+      Math.max(250, delayMs),
     );
   });
-  if (here.shown) isBack = true;
-  return { choices, enlarge };
+  if (current.shown) shouldRestoreFocus = true;
+  return { choices: menuItems, enlarge };
 }
 
 /**
  * Shows a placeholder instead of the contents of a private folder's store.
  *
- * @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {string} root @param {AbortSignal} signal
+ * @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {string} root @param {AbortSignal} signal
  */
-export function showStore(bar, place, here, root, signal) {
-  refill(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...here, path: storeOf(root) })));
-  refill(place, privateFolder(root, here.snapshot, signal));
+export function showStore(bar, container, current, root, signal) {
+  refill(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: storeOf(root) })));
+  refill(container, privateFolder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
 }
 
-/** @param {Here} here @param {() => void} arrived @param {AbortSignal} signal */
-function visit({ path, snapshot, found }, arrived, signal) {
-  const key = JSON.stringify([path, snapshot, found, order]);
-  const old = visited.get(key);
+/** @param {BrowserLocation} here @param {() => void} onLoaded @param {AbortSignal} signal */
+function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
+  const key = JSON.stringify([path, snapshot, searchQuery, order]);
+  const old = visitedListings.get(key);
   const now = old ?? {
-    listing: new Listing({ folder: found ? "/" : path, name: found, snapshot }, order, signal, arrived),
+    listing: new Listing({ folder: searchQuery ? "/" : path, name: searchQuery, snapshot }, order, signal, onLoaded),
     spot: { top: 0, current: 0 },
   };
   now.listing.signal = signal;
-  now.listing.arrived = arrived;
-  visited.delete(key);
-  visited.set(key, now);
-  if (visited.size > MOST_VISITED) visited.delete([...visited.keys()][0]);
+  now.listing.arrived = onLoaded;
+  visitedListings.delete(key);
+  visitedListings.set(key, now);
+  if (visitedListings.size > MAX_VISITED_LISTINGS) visitedListings.delete([...visitedListings.keys()][0]);
   return now;
 }
 
 /** Whether an event affects a folder. @param {import("../parts/live.js").News} news @param {string} folder */
-function concerns({ type, payload }, folder) {
+function eventAffectsFolder({ type, payload }, folder) {
   if (/^(versions_restored|reset)$/.test(type)) return true;
   if (!/^(entries_|conflicts_)/.test(type)) return false;
   const inside = folder === "/" ? "/" : `${folder}/`;
   return payload.entries.some((/** @type {Entry} */ { path }) => path.startsWith(inside) || inside.startsWith(`${path}/`));
 }
 
-/** For a limited key, the node reports forbidden paths as missing. @param {Here} here */
-const notHere = ({ path, snapshot, link }) =>
+/** For a limited key, the node reports forbidden paths as missing. @param {BrowserLocation} here */
+const folderNotFoundView = ({ path, snapshot, link }) =>
   empty(
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
@@ -227,17 +227,17 @@ const notHere = ({ path, snapshot, link }) =>
     !snapshot && h("button", { onclick: doing(() => showDeleted(path)) }, t`Trash`),
   );
 
-/** @param {Here} here @param {Listing} listing */
-const nothingIn = ({ found, snapshot }, { isInTexts, indexed }) =>
-  found
+/** @param {BrowserLocation} here @param {Listing} listing */
+const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingContents, indexed }) =>
+  searchQuery
     ? empty(
         "search",
-        t`No results for “${found}”`,
-        isInTexts && indexed < 1
+        t`No results for “${searchQuery}”`,
+        isSearchingContents && indexed < 1
           ? t`File contents are still being indexed. New matches will appear automatically.`
-          : t`${isInTexts ? t`No file contents match either. ` : ""}You can search all folders by parts of a name, in any order.`,
+          : t`${isSearchingContents ? t`No file contents match either. ` : ""}You can search all folders by parts of a name, in any order.`,
         !snapshot &&
-          h("a", { class: "button", href: `#/history?${new URLSearchParams({ name: found })}` }, t`Search deleted files`),
+          h("a", { class: "button", href: `#/history?${new URLSearchParams({ name: searchQuery })}` }, t`Search deleted files`),
       )
     : empty(
         "files",
@@ -245,13 +245,13 @@ const nothingIn = ({ found, snapshot }, { isInTexts, indexed }) =>
         snapshot ? t`This folder was empty at that time.` : t`Drop files or folders anywhere on this page to upload them.`,
       );
 
-/** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {Here["link"]} link @returns {Choice[]} */
-function choicesOf(entry, snapshot, open, link) {
+/** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {BrowserLocation["link"]} link @returns {Choice[]} */
+function entryMenuItems(entry, snapshot, open, link) {
   const isFolder = entry.entry_type === 3;
   const isPlain = !snapshot && !isSign(entry);
   const details = () => (location.hash = link(folderOf(entry.path), { show: entry.name }));
   /** @type {(Choice | false)[]} */
-  const choices = [
+  const menuItems = [
     { label: t`Open`, icon: "next", go: open },
     isFolder && { label: t`Details`, icon: "file", go: details },
     { label: t`Download`, icon: "download", go: () => download([entry], snapshot) },
@@ -278,5 +278,5 @@ function choicesOf(entry, snapshot, open, link) {
         go: () => remove([entry]),
       },
   ];
-  return choices.filter((choice) => choice !== false);
+  return menuItems.filter((choice) => choice !== false);
 }
