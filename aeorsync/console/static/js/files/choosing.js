@@ -7,22 +7,22 @@ export class Chosen {
   /** @type {Map<string, Entry>} */
   #entries = new Map();
   /** The anchor of a range selection. @type {{path: string, place: number} | null} */
-  #before = null;
+  #anchor = null;
   /**
    * Pending requests for names. Actions wait for them, so they never apply to a partial selection.
    *
    * @type {Set<Promise<Entry[]>>}
    */
-  #coming = new Set();
+  #pending = new Set();
 
-  /** @param {import("./listing.js").Listing} listing @param {() => void} changed */
-  constructor(listing, changed) {
+  /** @param {import("./listing.js").Listing} listing @param {() => void} onChanged */
+  constructor(listing, onChanged) {
     this.listing = listing;
-    this.changed = changed;
+    this.onChanged = onChanged;
   }
 
   get isBusy() {
-    return this.#coming.size > 0;
+    return this.#pending.size > 0;
   }
 
   get size() {
@@ -38,20 +38,20 @@ export class Chosen {
 
   /** Toggles one entry, or selects the range from the anchor to that entry. @param {Entry} entry @param {boolean} isRange */
   pick = (entry, isRange) => {
-    const here = { path: entry.path, place: this.listing.placeOf(entry.path) };
-    if (isRange && this.#before) this.#add(this.listing.between(this.#before, here));
+    const position = { path: entry.path, place: this.listing.placeOf(entry.path) };
+    if (isRange && this.#anchor) this.#add(this.listing.between(this.#anchor, position));
     else if (!this.#entries.delete(entry.path)) this.#entries.set(entry.path, entry);
-    this.#before = here;
-    this.changed();
+    this.#anchor = position;
+    this.onChanged();
   };
 
-  all = () => (this.#add(this.listing.all()), this.changed());
+  all = () => (this.#add(this.listing.all()), this.onChanged());
 
   clear = () => {
     this.#entries.clear();
-    this.#coming.clear();
-    this.#before = null;
-    this.changed();
+    this.#pending.clear();
+    this.#anchor = null;
+    this.onChanged();
   };
 
   /** Deselects entries that no longer exist. @param {string[]} paths */
@@ -59,18 +59,18 @@ export class Chosen {
     for (const path of paths) this.#entries.delete(path);
   }
 
-  /** @param {Promise<Entry[]>} coming */
-  async #add(coming) {
-    this.#coming.add(coming);
+  /** @param {Promise<Entry[]>} request */
+  async #add(request) {
+    this.#pending.add(request);
     try {
-      const entries = await coming;
-      if (this.#coming.has(coming)) for (const entry of entries) this.#entries.set(entry.path, entry);
+      const entries = await request;
+      if (this.#pending.has(request)) for (const entry of entries) this.#entries.set(entry.path, entry);
     } catch (error) {
       // A partial selection could be mistaken for the complete one.
       this.#entries.clear();
       problem(error);
     }
-    this.#coming.delete(coming);
-    this.changed();
+    this.#pending.delete(request);
+    this.onChanged();
   }
 }
