@@ -11,16 +11,16 @@ import { who } from "../session.js";
 /** @typedef {import("../parts/dom.js").Child} Child */
 
 /** @type {[string, (url: string) => [string, string]][]} */
-const SYSTEMS = [
+const CLIENT_INSTRUCTIONS = [
   ["Mac", (url) => [url, t`In Finder, choose Go > Connect to Server and paste this address.`]],
-  ["Windows", (url) => [`net use * ${url} /user:me *`, windows(url)]],
+  ["Windows", (url) => [`net use * ${url} /user:me *`, windowsInstructions(url)]],
   ["Linux", (url) => [url.replace("http", "dav"), t`In Files, open Other Locations. In Dolphin, replace dav with webdav.`]],
   ["rclone", (url) => [`rclone config create node webdav url=${quoted(url)} vendor=owncloud user=me`, t`Then run: rclone config password node pass KEY`]],
   [t`Other app`, (url) => [url, t`Select WebDAV in the app's settings and enter this address.`]],
 ];
 
 /** @param {string} url */
-const windows = (url) =>
+const windowsInstructions = (url) =>
   url.startsWith("https:")
     ? t`Run this in a command prompt. Windows must trust the certificate, and limits files to 50 MB.`
     : t`Windows does not send passwords without HTTPS. Start this node with --tls auto first.`;
@@ -29,10 +29,10 @@ const windows = (url) =>
 export function showConnect(path) {
   const base = who().node_url || location.origin;
   const url = `${base}/dav${path === "/" ? "" : encoded(path)}/`;
-  const place = h("div", { class: "stack" });
+  const container = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {
-    const [text, about] = SYSTEMS[at][1](url);
-    refill(place, copyable(text, t`Address or command`), h("p", { class: "soft" }, about));
+    const [text, description] = CLIENT_INSTRUCTIONS[at][1](url);
+    refill(container, copyable(text, t`Address or command`), h("p", { class: "soft" }, description));
   };
   choose(0);
   open(
@@ -42,11 +42,11 @@ export function showConnect(path) {
         "fieldset",
         { class: "ways" },
         h("legend", null, t`Client`),
-        SYSTEMS.map(([name], at) =>
+        CLIENT_INSTRUCTIONS.map(([name], at) =>
           h("label", null, h("input", { type: "radio", name: "way", checked: at === 0, onchange: () => choose(at) }), name),
         ),
       ),
-      place,
+      container,
       h(
         "p",
         null,
