@@ -5,11 +5,11 @@ import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
 
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
-const AT_ONCE = 4;
+const DEFAULT_CONCURRENCY = 4;
 /** Maximum changes per batch, small enough for Stop to take effect within a second. */
 export const BATCH = 500;
 /** Maximum total path length per batch, which bounds the request size. */
-const BATCH_TEXT = 150_000;
+const MAX_BATCH_PATH_LENGTH = 150_000;
 
 /** @typedef {{op: "delete" | "move" | "restore", path: string, to?: string, recursive?: boolean}} Change */
 /** @typedef {{status: number, error?: string, code?: string, kept?: unknown[]}} Result */
@@ -19,23 +19,23 @@ const BATCH_TEXT = 150_000;
  *
  * @type {{changes: Change[], text: number, reply: Promise<{results: Result[]}>} | null}
  */
-let open = null;
+let pendingBatch = null;
 
-/** Applies a change, batched with others requested at the same time. @param {Change} wanted */
-export async function change(wanted) {
-  if (!open || open.text > BATCH_TEXT) {
+/** Applies a change, batched with others requested at the same time. @param {Change} change */
+export async function change(change) {
+  if (!pendingBatch || pendingBatch.text > MAX_BATCH_PATH_LENGTH) {
     /** @type {Change[]} */
     const changes = [];
     const send = () => {
-      if (open?.changes === changes) open = null;
+      if (pendingBatch?.changes === changes) pendingBatch = null;
       // The user requested each deletion, so synced folders need not ask for confirmation.
       return call("POST", "/files/batch", { json: { changes }, fields: { "X-AeorSync-Confirmed": "true" } });
     };
-    open = { changes, text: 0, reply: Promise.resolve().then(send) };
+    pendingBatch = { changes, text: 0, reply: Promise.resolve().then(send) };
   }
-  open.text += wanted.path.length + (wanted.to?.length ?? 0);
-  const at = open.changes.push(wanted) - 1;
-  const result = (await open.reply).results[at];
+  pendingBatch.text += change.path.length + (change.to?.length ?? 0);
+  const at = pendingBatch.changes.push(change) - 1;
+  const result = (await pendingBatch.reply).results[at];
   if (result.error) throw new Refusal(result.status, result.code ?? "", sentence(result.error));
   return result;
 }
@@ -44,31 +44,31 @@ export async function change(wanted) {
  * Continues after a failure, unless the node is unreachable or the key is no longer valid.
  *
  * @template T
- * @param {T[]} things @param {(thing: T) => Promise<unknown>} work
- * @param {number} [atOnce] `BATCH` for work that is a `change`
+ * @param {T[]} items @param {(item: T) => Promise<unknown>} work
+ * @param {number} [concurrency] `BATCH` for work that is a `change`
  * @returns {Promise<T[]>} what was done
  */
-export async function each(things, work, atOnce = AT_ONCE) {
-  if (things.length === 1) return (await work(things[0]), things);
+export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
+  if (items.length === 1) return (await work(items[0]), items);
   /** @type {T[]} */
   const done = [];
-  let [next, isStopped, why] = [0, false, ""];
-  const shown = working(() => (isStopped = true));
-  const one = async (/** @type {T} */ thing) => {
+  let [next, isStopped, firstError] = [0, false, ""];
+  const progressNotice = working(() => (isStopped = true));
+  const runOne = async (/** @type {T} */ item) => {
     try {
-      await work(thing);
-      done.push(thing);
+      await work(item);
+      done.push(item);
     } catch (error) {
-      why ||= /** @type {Error} */ (error).message;
+      firstError ||= /** @type {Error} */ (error).message;
       isStopped ||= error instanceof Refusal && [0, 401].includes(error.status);
     }
   };
-  while (next < things.length && !isStopped) {
-    await Promise.all(things.slice(next, (next += atOnce)).map(one));
-    shown.tell(t`${count(done.length)} of ${count(things.length)} done`);
+  while (next < items.length && !isStopped) {
+    await Promise.all(items.slice(next, (next += concurrency)).map(runOne));
+    progressNotice.tell(t`${count(done.length)} of ${count(items.length)} done`);
   }
-  shown.end();
-  const left = things.length - done.length;
-  if (left) problem(new Error(t`Not completed: ${count(left)} of ${count(things.length)}. ${why}`));
+  progressNotice.end();
+  const left = items.length - done.length;
+  if (left) problem(new Error(t`Not completed: ${count(left)} of ${count(items.length)}. ${firstError}`));
   return done;
 }
