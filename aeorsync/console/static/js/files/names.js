@@ -2,15 +2,15 @@
 import { t } from "../parts/texts.js";
 
 /** Bidirectional control characters: "a[override]txt.exe" would look like "aexe.txt". */
-const TURNS = /[\u202a-\u202e\u2066-\u2069]/g;
+const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** @param {string} name */
 export function visible(name) {
-  const plain = name.replace(TURNS, "\ufffd");
+  const plain = name.replace(BIDI_CONTROLS, "\ufffd");
   return plain === plain.trim() ? plain : `“${plain}”`;
 }
 
-const KINDS = /** @type {[RegExp, string][]} */ ([
+const MEDIA_TYPE_LABELS = /** @type {[RegExp, string][]} */ ([
   [/^image\//, t`Image`],
   [/^audio\//, t`Audio`],
   [/^video\//, t`Video`],
@@ -25,4 +25,4 @@ const KINDS = /** @type {[RegExp, string][]} */ ([
 ]);
 
 /** Returns a readable name for a media type. @param {string} type */
-export const kindOf = (type) => KINDS.find(([pattern]) => pattern.test(type))?.[1] ?? t`File`;
+export const kindOf = (type) => MEDIA_TYPE_LABELS.find(([pattern]) => pattern.test(type))?.[1] ?? t`File`;
