@@ -28,15 +28,15 @@ export async function countPixels(image) {
  * @param {HTMLImageElement} image @param {HTMLElement} [shown] the element to show, if the image is inside one
  */
 export function withPixelLimit(image, shown = image) {
-  const place = h("div", { class: "nothing" });
-  const show = () => place.replaceWith(shown);
+  const container = h("div", { class: "nothing" });
+  const show = () => container.replaceWith(shown);
   countPixels(image).then((pixels) => {
     if (pixels <= MAX_PIXELS) return show();
     const megapixels = Math.round(pixels / 1_000_000);
-    place.append(
+    container.append(
       h("p", null, t`This image has ${megapixels} megapixels. Displaying it may exhaust your browser's memory.`),
       h("button", { onclick: show }, t`Show anyway`),
     );
   });
-  return place;
+  return container;
 }
