@@ -5,8 +5,8 @@ import { t } from "../parts/texts.js";
 import { count, dated, size } from "../parts/words.js";
 import { visible } from "./names.js";
 
-/** @param {HTMLElement} place where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
-export function printWhole(place, listing, signal) {
+/** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
+export function printWhole(container, listing, signal) {
   const paper = h("div", { class: "paper" });
   const fill = () => {
     const entries = listing.allAtOnce();
@@ -14,10 +14,10 @@ export function printWhole(place, listing, signal) {
       const shown = visible(listing.name ? path : name);
       return type === 3 ? [`${shown}/`, "", ""] : [shown, dated(mtime), size(bytes)];
     });
-    const isPart = listing.isOpen || entries.length < listing.length;
+    const isIncomplete = listing.isOpen || entries.length < listing.length;
     paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
-    if (isPart) paper.prepend(h("p", null, t`This list is incomplete. Only ${count(entries.length)} rows were loaded.`));
-    place.append(paper);
+    if (isIncomplete) paper.prepend(h("p", null, t`This list is incomplete. Only ${count(entries.length)} rows were loaded.`));
+    container.append(paper);
   };
   addEventListener("beforeprint", fill, { signal });
   addEventListener("afterprint", () => (paper.remove(), paper.replaceChildren()), { signal });
