@@ -10,7 +10,7 @@ import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { list, nameOf, quoted, size, some } from "../parts/words.js";
 
-const PAGE = 10_000;
+const PAGE_SIZE = 10_000;
 
 /** @param {{content_type?: string | null}} entry */
 export const isSign = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
@@ -33,14 +33,14 @@ export async function rootsOf(paths, snapshot) {
   for (const path of paths)
     for (const { index } of path.matchAll(/(?<=[^/])\.private(?=\/|$)/g)) {
       const root = path.slice(0, index);
-      if (!isRoot.has(root)) isRoot.set(root, await hasKeys(root, snapshot));
+      if (!isRoot.has(root)) isRoot.set(root, await hasKdfFile(root, snapshot));
       if (isRoot.get(root) && !roots.has(path)) roots.set(path, root);
     }
   return roots;
 }
 
 /** @param {string} root @param {string | null} [snapshot] */
-async function hasKeys(root, snapshot) {
+async function hasKdfFile(root, snapshot) {
   try {
     return !!(await send("HEAD", at(keysOf(root), { snapshot })));
   } catch (error) {
@@ -65,16 +65,16 @@ export const refusal = (root) => new Error(t`${root} is private and can be modif
  * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
  */
 export async function withHalves(entries, snapshot) {
-  const placeOf = (/** @type {T} */ entry) => (isSign(entry) ? storeOf(entry.path) : entry.path);
-  const roots = await rootsOf(entries.map(placeOf), snapshot);
+  const contentPath = (/** @type {T} */ entry) => (isSign(entry) ? storeOf(entry.path) : entry.path);
+  const roots = await rootsOf(entries.map(contentPath), snapshot);
   /** @type {Map<string, T[]>} */
   const groups = new Map();
   for (const entry of entries) {
-    const root = roots.get(placeOf(entry));
-    if (root && placeOf(entry) !== storeOf(root)) throw refusal(root);
-    const half = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: nameOf(path), entry_type: type });
-    const hasSign = root && (isSign(entry) || (await isSignAt(root, snapshot)));
-    groups.set(root ? storeOf(root) : entry.path, hasSign ? [half(root, 2), half(storeOf(root), 3)] : [entry]);
+    const root = roots.get(contentPath(entry));
+    if (root && contentPath(entry) !== storeOf(root)) throw refusal(root);
+    const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: nameOf(path), entry_type: type });
+    const hasMarker = root && (isSign(entry) || (await isSignAt(root, snapshot)));
+    groups.set(root ? storeOf(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(storeOf(root), 3)] : [entry]);
   }
   return [...groups.values()];
 }
@@ -101,10 +101,10 @@ export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encoded(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = empty("lock", t`Private folder`, text, copyable(command, t`Command to run`));
-  const tell = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
+  const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
   // A key may have access to the marker file but not to the store.
-  measure(storeOf(root), snapshot, signal).then(tell, (error) => error.status === 404 || problem(error));
+  measureStore(storeOf(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || problem(error));
   return card;
 }
 
@@ -113,13 +113,13 @@ export function privateFolder(root, snapshot, signal) {
  *
  * @param {string} store @param {string | null} snapshot @param {AbortSignal} signal
  */
-async function measure(store, snapshot, signal) {
+async function measureStore(store, snapshot, signal) {
   const sum = { files: 0, bytes: 0 };
   /** @type {string | null} */
   let after = "";
   while (after !== null) {
     /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
-    const page = await get(`${at(store, { snapshot, depth: -1, limit: PAGE })}&after=${encodeURIComponent(after)}`, signal);
+    const page = await get(`${at(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
     for (const { path, size: bytes } of page.items) {
       if (path.startsWith(`${store}/.`)) continue; // encrypted names never contain a dot
       sum.files += 1;
