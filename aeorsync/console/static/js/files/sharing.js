@@ -12,17 +12,17 @@ import { who } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
 
-const A_DAY = 86_400_000;
-const ONLY_HERE = /^(localhost|127\.|\[::1\])/;
-const IN_NETWORK = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.254\.|\[f[cde]|[^.]+$)|\.(local|lan)$/;
+const DAY_MS = 86_400_000;
+const LOOPBACK_HOST = /^(localhost|127\.|\[::1\])/;
+const PRIVATE_NETWORK_HOST = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.254\.|\[f[cde]|[^.]+$)|\.(local|lan)$/;
 
 /** @param {Pick<Entry, "path" | "name" | "entry_type">} entry */
 export async function share({ path, name, entry_type: kind }) {
-  const links = await linksTo(path);
+  const links = await fetchActiveLinks(path);
   const isFolder = kind === 3;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
-  const last = h("input", { name: "last", type: "date", min: day(1), max: day(3649), "aria-label": t`Expiration date`, hidden: true });
-  const life = h(
+  const expiryDate = h("input", { name: "last", type: "date", min: dateInputValue(1), max: dateInputValue(3649), "aria-label": t`Expiration date`, hidden: true });
+  const lifetime = h(
     "select",
     { name: "days" },
     h("option", { value: 7 }, t`in 1 week`),
@@ -30,22 +30,22 @@ export async function share({ path, name, entry_type: kind }) {
     h("option", { value: 365 }, t`in 1 year`),
     h("option", { value: "" }, t`on a date…`),
   );
-  life.onchange = () => {
-    last.hidden = life.value !== "";
-    last.required = !last.hidden;
+  lifetime.onchange = () => {
+    expiryDate.hidden = lifetime.value !== "";
+    expiryDate.required = !expiryDate.hidden;
   };
   const password = h("input", { name: "password", placeholder: t`none`, maxlength: 256, autocomplete: "off" });
-  const most = h("input", { name: "downloads", type: "number", min: 1, placeholder: t`unlimited` });
+  const maxDownloads = h("input", { name: "downloads", type: "number", min: 1, placeholder: t`unlimited` });
   const space = h("input", { name: "space", type: "number", min: 1, value: 10 });
-  const perDownload = field(t`Maximum downloads`, most, t`A download limit disables previews, because a preview is also a download.`);
-  const perSpace = field(t`Maximum size (GB)`, space);
-  perSpace.hidden = true;
-  const purpose = (/** @type {boolean} */ handsIn) => () => {
-    perSpace.hidden = !handsIn;
-    perDownload.hidden = handsIn;
+  const downloadLimitField = field(t`Maximum downloads`, maxDownloads, t`A download limit disables previews, because a preview is also a download.`);
+  const sizeLimitField = field(t`Maximum size (GB)`, space);
+  sizeLimitField.hidden = true;
+  const selectPurpose = (/** @type {boolean} */ isUploadLink) => () => {
+    sizeLimitField.hidden = !isUploadLink;
+    downloadLimitField.hidden = isUploadLink;
   };
-  const made = h("div", { class: "made" });
-  drawLinks(made, links, isFolder);
+  const linkList = h("div", { class: "made" });
+  drawLinks(linkList, links, isFolder);
   form(
     t`Share “${name}”`,
     [
@@ -54,83 +54,83 @@ export async function share({ path, name, entry_type: kind }) {
           "fieldset",
           { class: "purpose" },
           h("legend", { class: "unseen" }, t`Key name`),
-          choice("look", t`View and download`, t`Everything in this folder, including files added later`, purpose(false), true),
-          choice("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, purpose(true)),
+          purposeOption("look", t`View and download`, t`Everything in this folder, including files added later`, selectPurpose(false), true),
+          purposeOption("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, selectPurpose(true)),
         ),
       field(t`Page title`, title),
-      h("div", { class: "two" }, h("div", null, field(t`Expires`, life), last), field(t`Password`, password)),
-      h("details", { class: "limits" }, h("summary", null, t`Limits`), perDownload, perSpace),
-      made,
+      h("div", { class: "two" }, h("div", null, field(t`Expires`, lifetime), expiryDate), field(t`Password`, password)),
+      h("details", { class: "limits" }, h("summary", null, t`Limits`), downloadLimitField, sizeLimitField),
+      linkList,
     ],
     t`Create and copy link`,
-    async (given) => {
-      const handsIn = given.get("purpose") === "hand-in";
-      const lasts = Number(life.value) * A_DAY || Date.parse(`${last.value}T23:59`) - Date.now();
+    async (formData) => {
+      const isUploadLink = formData.get("purpose") === "hand-in";
+      const lifetimeMs = Number(lifetime.value) * DAY_MS || Date.parse(`${expiryDate.value}T23:59`) - Date.now();
       const link = {
         path,
         title: title.value.trim() || null,
-        hand_in: handsIn,
+        hand_in: isUploadLink,
         password: password.value || null,
-        downloads: handsIn || !most.value ? null : Number(most.value),
-        space: handsIn ? Number(space.value) * 1e9 : null,
+        downloads: isUploadLink || !maxDownloads.value ? null : Number(maxDownloads.value),
+        space: isUploadLink ? Number(space.value) * 1e9 : null,
       };
-      const json = { public_link: link, expires_in_minutes: Math.floor(lasts / 60_000) };
-      const { url, expires_at: end, warnings = [] } = await call("POST", "/auth/keys", { json });
-      await ready(url, end, handsIn, isFolder, path, warnings);
+      const json = { public_link: link, expires_in_minutes: Math.floor(lifetimeMs / 60_000) };
+      const { url, expires_at: expiresAt, warnings = [] } = await call("POST", "/auth/keys", { json });
+      await showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, warnings);
     },
   );
 }
 
 /** @param {string} value @param {string} label @param {string} hint @param {() => void} onchange @param {boolean} [checked] */
-const choice = (value, label, hint, onchange, checked) =>
+const purposeOption = (value, label, hint, onchange, checked) =>
   h("label", null, h("input", { type: "radio", name: "purpose", value, checked, onchange }), h("strong", null, label), h("small", null, hint));
 
-/** @param {number} ahead in days */
-const day = (ahead) => new Date(Date.now() + ahead * A_DAY).toLocaleDateString("sv"); // in the date input's format
+/** @param {number} daysAhead in days */
+const dateInputValue = (daysAhead) => new Date(Date.now() + daysAhead * DAY_MS).toLocaleDateString("sv"); // in the date input's format
 
-/** @param {string} url @param {number} end @param {boolean} handsIn @param {boolean} isFolder @param {string} path @param {string[]} warnings */
-async function ready(url, end, handsIn, isFolder, path, warnings) {
+/** @param {string} url @param {number} expiresAt @param {boolean} isUploadLink @param {boolean} isFolder @param {string} path @param {string[]} warnings */
+async function showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, warnings) {
   // Some browsers allow copying only during a click, so the URL also has its own Copy button.
   const isCopied = await copy(url).then(() => true, () => false);
-  const until = dayOf(end);
-  const what = handsIn ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
-  const made = h("div", { class: "made" });
-  drawLinks(made, await linksTo(path), isFolder);
+  const until = dayOf(expiresAt);
+  const what = isUploadLink ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
+  const linkList = h("div", { class: "made" });
+  drawLinks(linkList, await fetchActiveLinks(path), isFolder);
   const page = h("a", { href: url, target: "_blank", rel: "noopener" }, t`Preview the shared page`);
   const scan = await qrCode(url, t`QR code for the link`, t`Or scan this code with a phone.`, h("br"), page);
   open(isCopied ? t`Link copied` : t`Link created`, (close) => [
     copyable(url, t`Public link`),
     h("p", null, t`Anyone with this link can ${what} until ${until}. No account is needed.`),
     ...warnings.map((text) => h("p", { class: "hint" }, icon("alert"), text)),
-    reach(url) && h("p", { class: "hint" }, icon("alert"), t`The link works only ${reach(url)}.`),
+    describeUrlReach(url) && h("p", { class: "hint" }, icon("alert"), t`The link works only ${describeUrlReach(url)}.`),
     scan,
-    made,
+    linkList,
     h("footer", null, h("button", { class: "primary", onclick: close }, t`Done`)),
   ]);
 }
 
 /** Describes where a URL is reachable from, if it is local or private. @param {string} url */
-function reach(url) {
+function describeUrlReach(url) {
   const { hostname } = new URL(url);
-  return ONLY_HERE.test(hostname) ? t`on this machine` : IN_NETWORK.test(hostname) ? t`on your network` : "";
+  return LOOPBACK_HOST.test(hostname) ? t`on this machine` : PRIVATE_NETWORK_HOST.test(hostname) ? t`on your network` : "";
 }
 
 /** Lists the active links to a path. @param {string} path @returns {Promise<Key[]>} */
-async function linksTo(path) {
+async function fetchActiveLinks(path) {
   /** @type {Key[]} */
   const keys = who().is_root ? (await get("/auth/keys/admin")).items : await get("/auth/keys");
   return keys.filter(({ public_link: link }) => link?.path === path && link.state !== "ended").reverse();
 }
 
-/** @param {HTMLElement} place @param {Key[]} keys @param {boolean} isFolder */
-function drawLinks(place, keys, isFolder) {
-  const end = (/** @type {Key} */ key) => async () => {
-    if (!(await endLink(key))) return;
-    drawLinks(place, keys.filter((other) => other !== key), isFolder);
+/** @param {HTMLElement} container @param {Key[]} keys @param {boolean} isFolder */
+function drawLinks(container, keys, isFolder) {
+  const revoke = (/** @type {Key} */ key) => async () => {
+    if (!(await revokeLink(key))) return;
+    drawLinks(container, keys.filter((other) => other !== key), isFolder);
   };
   const row = (/** @type {Key} */ key) => {
     const link = /** @type {PublicLink} */ (key.public_link);
-    const take = async () => {
+    const copyUrl = async () => {
       await copy(link.url ?? "");
       note(t`Copied.`);
     };
@@ -138,12 +138,12 @@ function drawLinks(place, keys, isFolder) {
       "li",
       null,
       h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, used(key, link))),
-      link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: doing(take) }, t`Copy`),
-      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: doing(end(key)) }, t`Revoke`),
+      link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: doing(copyUrl) }, t`Copy`),
+      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: doing(revoke(key)) }, t`Revoke`),
     );
   };
-  place.hidden = !keys.length;
-  refill(place, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
+  container.hidden = !keys.length;
+  refill(container, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
 }
 
 /**
@@ -166,7 +166,7 @@ export function used(key, link) {
 }
 
 /** @param {Key} key @returns {Promise<boolean>} whether somebody wanted it */
-async function endLink({ key_id: id, public_link: link }) {
+async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
   if (!(await ask({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
   await call("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
