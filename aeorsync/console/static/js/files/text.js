@@ -21,8 +21,8 @@ export const CODE_PAGES = /** @type {const} */ ({
 
 /** Fetches the beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
 export async function beginning(url, signal) {
-  const answer = await send("GET", url, { signal, fields: { Range: `bytes=0-${MOST_TEXT - 1}` } });
-  return new Uint8Array(await answer.arrayBuffer());
+  const response = await send("GET", url, { signal, fields: { Range: `bytes=0-${MOST_TEXT - 1}` } });
+  return new Uint8Array(await response.arrayBuffer());
 }
 
 /** @param {Uint8Array} bytes @returns {{text: string, isGuess: boolean}} `isGuess`: another code page may be right */
@@ -30,13 +30,13 @@ export function decode(bytes) {
   const [first, second] = bytes;
   if (first === 0xff && second === 0xfe) return { text: read(bytes, "utf-16le"), isGuess: false };
   if (first === 0xfe && second === 0xff) return { text: read(bytes, "utf-16be"), isGuess: false };
-  const wide = unmarked(bytes);
-  if (wide) return { text: read(bytes, wide), isGuess: false };
+  const utf16Encoding = detectUtf16WithoutBom(bytes);
+  if (utf16Encoding) return { text: read(bytes, utf16Encoding), isGuess: false };
   // A few invalid bytes or a truncated final character do not imply another encoding.
   const text = read(bytes, "utf-8");
-  const wrong = text.match(/\ufffd/g)?.length ?? 0;
-  const right = text.match(/[^\0-\x7f\ufffd]/g)?.length ?? 0;
-  if (wrong <= right) return { text, isGuess: false };
+  const invalidCount = text.match(/\ufffd/g)?.length ?? 0;
+  const validCount = text.match(/[^\0-\x7f\ufffd]/g)?.length ?? 0;
+  if (invalidCount <= validCount) return { text, isGuess: false };
   return { text: read(bytes, "windows-1252"), isGuess: true };
 }
 
@@ -44,11 +44,11 @@ export function decode(bytes) {
 export const read = (bytes, encoding) => new TextDecoder(encoding).decode(bytes);
 
 /** Detects UTF-16 without a byte-order mark: in Latin text, every other byte is zero. @param {Uint8Array} bytes */
-function unmarked(bytes) {
+function detectUtf16WithoutBom(bytes) {
   const zeros = [0, 0];
   const head = bytes.subarray(0, 1000);
   for (const [at, byte] of head.entries()) if (!byte) zeros[at % 2] += 1;
-  const many = head.length / 5;
-  if (zeros[1] > many && !zeros[0]) return "utf-16le";
-  return zeros[0] > many && !zeros[1] ? "utf-16be" : "";
+  const threshold = head.length / 5;
+  if (zeros[1] > threshold && !zeros[0]) return "utf-16le";
+  return zeros[0] > threshold && !zeros[1] ? "utf-16be" : "";
 }
