@@ -11,19 +11,19 @@ import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 /** @typedef {import("../shapes.js").Entry} Entry */
 
 const [WIDTH, HEIGHT] = [168, 120];
-const LARGEST = 30_000_000;
-const AT_ONCE = 2;
+const MAX_IMAGE_BYTES = 30_000_000;
+const MAX_CONCURRENT_LOADS = 2;
 /** Delay before generating, so that rows the user scrolls past are skipped. */
-const REST = 120;
-const MOST = { atHand: 600, kept: 20_000 };
-const KINDS = /^image\/(jpeg|png|gif|webp|avif|bmp|heic|heif)\b/;
+const LOAD_DELAY_MS = 120;
+const CACHE_LIMITS = { inMemory: 600, stored: 20_000 };
+const THUMBNAIL_TYPES = /^image\/(jpeg|png|gif|webp|avif|bmp|heic|heif)\b/;
 
 /** Thumbnail URLs by hash. The URL is empty if the browser cannot decode the image. @type {Map<string, string>} */
-const atHand = new Map();
+const thumbnailUrls = new Map();
 /** @type {{place: HTMLElement, entry: Entry, snapshot: string | null}[]} */
-let wanted = [];
+let queuedThumbnails = [];
 /** @type {Set<string>} */
-const making = new Set();
+const loadingHashes = new Set();
 let timer = 0;
 
 /** @param {Entry} entry */
@@ -33,95 +33,95 @@ export const isPicture = (entry) =>
 /**
  * Replaces a file's icon with its thumbnail, if it has one.
  *
- * @param {HTMLElement} place @param {Entry} entry @param {string | null} snapshot
+ * @param {HTMLElement} container @param {Entry} entry @param {string | null} snapshot
  */
-export function thumbnail(place, entry, snapshot) {
-  if (!isPicture(entry) || !KINDS.test(entry.content_type) || entry.size > LARGEST || fill(place, entry)) return;
-  wanted.push({ place, entry, snapshot });
+export function thumbnail(container, entry, snapshot) {
+  if (!isPicture(entry) || !THUMBNAIL_TYPES.test(entry.content_type) || entry.size > MAX_IMAGE_BYTES || showCachedThumbnail(container, entry)) return;
+  queuedThumbnails.push({ place: container, entry, snapshot });
   clearTimeout(timer);
-  timer = setTimeout(work, REST);
+  timer = setTimeout(processQueue, LOAD_DELAY_MS);
 }
 
-/** @param {HTMLElement} place @param {Entry} entry @returns {boolean} whether nothing more is to come */
-function fill(place, { content_hash: hash = "" }) {
-  const src = atHand.get(hash);
-  if (src) place.replaceChildren(h("img", { src, alt: "", draggable: "false" }));
+/** @param {HTMLElement} container @param {Entry} entry @returns {boolean} whether nothing more is to come */
+function showCachedThumbnail(container, { content_hash: hash = "" }) {
+  const src = thumbnailUrls.get(hash);
+  if (src) container.replaceChildren(h("img", { src, alt: "", draggable: "false" }));
   return src !== undefined;
 }
 
-function work() {
-  wanted = wanted.filter(({ place, entry }) => place.isConnected && !fill(place, entry));
-  for (const { entry, snapshot } of wanted) {
+function processQueue() {
+  queuedThumbnails = queuedThumbnails.filter(({ place: container, entry }) => container.isConnected && !showCachedThumbnail(container, entry));
+  for (const { entry, snapshot } of queuedThumbnails) {
     const hash = entry.content_hash ?? "";
-    if (making.size >= AT_ONCE || making.has(hash)) continue;
-    making.add(hash);
-    bring(hash, entry, snapshot)
+    if (loadingHashes.size >= MAX_CONCURRENT_LOADS || loadingHashes.has(hash)) continue;
+    loadingHashes.add(hash);
+    loadThumbnail(hash, entry, snapshot)
       // Keep the icon, and retry when the row is next drawn.
-      .catch(() => (wanted = wanted.filter((other) => other.entry.content_hash !== hash)))
-      .finally(() => (making.delete(hash), work()));
+      .catch(() => (queuedThumbnails = queuedThumbnails.filter((other) => other.entry.content_hash !== hash)))
+      .finally(() => (loadingHashes.delete(hash), processQueue()));
   }
 }
 
 /** @param {string} hash @param {Entry} entry @param {string | null} snapshot */
-async function bring(hash, { path, etag }, snapshot) {
+async function loadThumbnail(hash, { path, etag }, snapshot) {
   /** @type {ArrayBuffer | undefined} */
-  let bytes = await shelf((kept) => kept.get(hash));
+  let bytes = await queryThumbnailCache((store) => store.get(hash));
   if (!bytes) {
-    const answer = await send("GET", at(path, { snapshot }));
-    if (!answer.headers.get("ETag")?.includes(etag)) throw new Error("another picture by now");
-    bytes = await shrink(await answer.blob()).catch(() => new ArrayBuffer(0));
-    if ((await shelf((kept) => kept.count())) >= MOST.kept) await shelf((kept) => kept.clear());
-    await shelf((kept) => kept.put(bytes, hash));
+    const response = await send("GET", at(path, { snapshot }));
+    if (!response.headers.get("ETag")?.includes(etag)) throw new Error("another picture by now");
+    bytes = await createThumbnail(await response.blob()).catch(() => new ArrayBuffer(0));
+    if ((await queryThumbnailCache((store) => store.count())) >= CACHE_LIMITS.stored) await queryThumbnailCache((store) => store.clear());
+    await queryThumbnailCache((store) => store.put(bytes, hash));
   }
-  atHand.set(hash, bytes.byteLength ? URL.createObjectURL(new Blob([bytes])) : "");
-  if (atHand.size <= MOST.atHand) return;
-  const [[oldest, address]] = atHand;
+  thumbnailUrls.set(hash, bytes.byteLength ? URL.createObjectURL(new Blob([bytes])) : "");
+  if (thumbnailUrls.size <= CACHE_LIMITS.inMemory) return;
+  const [[oldest, address]] = thumbnailUrls;
   URL.revokeObjectURL(address);
-  atHand.delete(oldest);
+  thumbnailUrls.delete(oldest);
 }
 
-/** Crops an image to its center, in the orientation that the camera recorded. @param {Blob} picture */
-async function shrink(picture) {
-  const src = URL.createObjectURL(picture);
+/** Crops an image to its center, in the orientation that the camera recorded. @param {Blob} blob */
+async function createThumbnail(blob) {
+  const src = URL.createObjectURL(blob);
   const pixels = await countPixels(h("img", { src }));
   URL.revokeObjectURL(src);
   if (!pixels || pixels > MAX_PIXELS) throw new Error("unreadable, or too many pixels");
-  const whole = await createImageBitmap(picture);
+  const bitmap = await createImageBitmap(blob);
   const canvas = new OffscreenCanvas(WIDTH, HEIGHT);
-  const paint = /** @type {OffscreenCanvasRenderingContext2D} */ (canvas.getContext("2d"));
-  const scale = Math.max(WIDTH / whole.width, HEIGHT / whole.height);
-  const [width, height] = [whole.width * scale, whole.height * scale];
-  paint.imageSmoothingQuality = "high";
-  paint.drawImage(whole, (WIDTH - width) / 2, (HEIGHT - height) / 2, width, height);
-  whole.close();
+  const context = /** @type {OffscreenCanvasRenderingContext2D} */ (canvas.getContext("2d"));
+  const scale = Math.max(WIDTH / bitmap.width, HEIGHT / bitmap.height);
+  const [width, height] = [bitmap.width * scale, bitmap.height * scale];
+  context.imageSmoothingQuality = "high";
+  context.drawImage(bitmap, (WIDTH - width) / 2, (HEIGHT - height) / 2, width, height);
+  bitmap.close();
   return (await canvas.convertToBlob({ type: "image/webp", quality: 0.8 })).arrayBuffer();
 }
 
 /** @template T @param {IDBRequest<T>} request @returns {Promise<T>} */
-const answered = (request) =>
+const awaitDatabaseRequest = (request) =>
   new Promise((resolve, reject) => {
     request.onsuccess = () => resolve(request.result);
     request.onerror = () => reject(request.error);
   });
 
 /** @type {Promise<IDBDatabase> | undefined} */
-let opened;
+let databasePromise;
 
 /**
  * Queries the browser's cache. Returns undefined if storage is unavailable or full.
  *
- * @param {(kept: IDBObjectStore) => IDBRequest} ask
+ * @param {(store: IDBObjectStore) => IDBRequest} makeRequest
  */
-async function shelf(ask) {
+async function queryThumbnailCache(makeRequest) {
   try {
-    if (!opened) {
+    if (!databasePromise) {
       const request = indexedDB.open(THUMBNAILS);
       request.onupgradeneeded = () => request.result.createObjectStore(THUMBNAILS);
-      opened = answered(request);
+      databasePromise = awaitDatabaseRequest(request);
     }
-    const base = await opened;
-    base.onversionchange = () => base.close(); // the user signed out in another window
-    return await answered(ask(base.transaction(THUMBNAILS, "readwrite").objectStore(THUMBNAILS)));
+    const database = await databasePromise;
+    database.onversionchange = () => database.close(); // the user signed out in another window
+    return await awaitDatabaseRequest(makeRequest(database.transaction(THUMBNAILS, "readwrite").objectStore(THUMBNAILS)));
   } catch {
     return undefined;
   }
