@@ -13,41 +13,41 @@ import { isPicture } from "./thumbnails.js";
 /** @typedef {import("../shapes.js").Entry} Entry */
 
 /** The minimum swipe distance, in pixels. */
-const SWIPE = 50;
+const MIN_SWIPE_PIXELS = 50;
 
-/** @param {Entry} entry @param {import("./listing.js").Listing} listing @param {(last: Entry) => void} closed */
-export function showPictures(entry, listing, closed) {
+/** @param {Entry} entry @param {import("./listing.js").Listing} listing @param {(last: Entry) => void} onClosed */
+export function showPictures(entry, listing, onClosed) {
   const { snapshot } = listing;
   const stage = h("div", { class: "stage" });
-  const arrow = (/** @type {"back" | "next"} */ way, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
-    h("button", { class: `only-icon ${way}`, "aria-label": label, onclick: () => go(step) }, icon(way));
+  const arrow = (/** @type {"back" | "next"} */ direction, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
+    h("button", { class: `only-icon ${direction}`, "aria-label": label, onclick: () => navigate(step) }, icon(direction));
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
   const save = () => download([entry], snapshot).catch(problem);
-  const dialog = open("", () => [stage, ...arrows], { onclose: () => closed(entry) });
+  const dialog = open("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
   const title = find("h2", dialog);
   dialog.classList.add("viewer");
   title.setAttribute("aria-live", "polite");
   title.after(h("button", { class: "quiet only-icon", "aria-label": t`Download`, onclick: save }, icon("download")));
-  const beside = (/** @type {1 | -1} */ step) => listing.beside(entry.path, step, isPicture);
-  const picture = (/** @type {Entry} */ { path, name }) =>
+  const adjacentImage = (/** @type {1 | -1} */ step) => listing.beside(entry.path, step, isPicture);
+  const createImage = (/** @type {Entry} */ { path, name }) =>
     h("img", { src: at(path, { snapshot }), alt: name, draggable: "false" });
 
   const draw = async () => {
-    const image = picture(entry);
+    const image = createImage(entry);
     const frame = h("div", null, withPixelLimit(image));
     image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot display this file type`));
     stage.replaceChildren(frame);
     title.replaceChildren(h("bdi", null, visible(entry.name)));
-    const others = [await beside(-1), await beside(1)];
+    const others = [await adjacentImage(-1), await adjacentImage(1)];
     for (const [side, other] of others.entries()) arrows[side].setAttribute("aria-disabled", String(!other));
     // Preload the next image.
-    if (others[1]) picture(others[1]);
+    if (others[1]) createImage(others[1]);
   };
   // Queue the steps, so none is lost while the list is loading.
   let steps = draw().catch(problem);
-  const go = (/** @type {1 | -1} */ step) => {
+  const navigate = (/** @type {1 | -1} */ step) => {
     const next = async () => {
-      const other = dialog.open && (await beside(step));
+      const other = dialog.open && (await adjacentImage(step));
       if (!other) return;
       entry = other;
       await draw();
@@ -55,12 +55,12 @@ export function showPictures(entry, listing, closed) {
     steps = steps.then(next).catch(problem);
   };
   dialog.addEventListener("keydown", ({ key, altKey }) => {
-    if (!altKey && (key === "ArrowLeft" || key === "ArrowRight")) go(key === "ArrowLeft" ? -1 : 1);
+    if (!altKey && (key === "ArrowLeft" || key === "ArrowRight")) navigate(key === "ArrowLeft" ? -1 : 1);
   });
   let from = { x: 0, y: 0 };
   stage.onpointerdown = ({ x, y }) => (from = { x, y });
   stage.onpointerup = ({ x, y, isPrimary }) => {
-    if (isPrimary && Math.abs(x - from.x) > Math.max(SWIPE, Math.abs(y - from.y))) go(x < from.x ? 1 : -1);
+    if (isPrimary && Math.abs(x - from.x) > Math.max(MIN_SWIPE_PIXELS, Math.abs(y - from.y))) navigate(x < from.x ? 1 : -1);
   };
   arrows[1].focus();
 }
