@@ -20,13 +20,13 @@ export const hrefOf = (path, { version, end }) => at(path, end === "now" ? {} : 
  * @param {AbortSignal} signal @returns {Promise<HTMLElement[]>}
  */
 export async function beside(path, old, now, signal) {
-  const one = await described(path, old, signal);
+  const one = await toConflictVersion(path, old, signal);
   if (!now) {
     const [name, type] = [nameOf(path), one.content_type ?? ""];
     return [h("div", { class: "preview" }, await preview({ url: one.href ?? "", name, type, size: old.size }, signal))];
   }
   if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
-  const other = await described(path, now, signal);
+  const other = await toConflictVersion(path, now, signal);
   const sides = [
     { name: t`the version from ${date(old.written)}`, version: one },
     { name: t`the current version`, version: other },
@@ -42,7 +42,7 @@ export async function beside(path, old, now, signal) {
  *
  * @param {string} path @param {Old} old @param {AbortSignal} signal @returns {Promise<Version>}
  */
-async function described(path, old, signal) {
+async function toConflictVersion(path, old, signal) {
   const href = hrefOf(path, old);
   const isLink = old.kind === "symlink" && old.end === "now";
   const { headers } = await send("HEAD", isLink ? at(path, { nofollow: "true" }) : href, { signal });
