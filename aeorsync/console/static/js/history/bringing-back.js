@@ -18,10 +18,10 @@ import { pastOf } from "./past.js";
  */
 
 /** @param {string} path @param {{version: string} | {snapshot: string}} json */
-const restore = (path, json) => call("POST", `/versions/restore${encoded(path)}`, { json });
+const postRestore = (path, json) => call("POST", `/versions/restore${encoded(path)}`, { json });
 
 /** Returns the entry at a path without following symlinks, or null if there is none. @param {string} path */
-async function present(path) {
+async function fetchCurrentVersion(path) {
   try {
     const { headers } = await send("HEAD", at(path, { nofollow: "true" }));
     return { version: headers.get("X-AeorSync-Version") ?? "", etag: headers.get("ETag") ?? "" };
@@ -33,11 +33,11 @@ async function present(path) {
 
 /** @param {Change} change */
 export async function takeBack({ path, version, before, hasResolved }) {
-  const now = await present(path);
+  const now = await fetchCurrentVersion(path);
   if (now?.version !== version)
     throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
-  else if (before) await restore(path, before);
+  else if (before) await postRestore(path, before);
   else await call("DELETE", at(path), { fields: { "If-Match": now.etag } });
 }
 
@@ -52,19 +52,19 @@ export const mayReturn = ({ end }) => end !== "now" && (end !== "unknown" || who
 export async function bringBack(path, old) {
   const { now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
-  const { changed, kept, auto_snapshot: snapshot } = await restore(path, { version: old.version }).catch((error) =>
+  const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
     Promise.reject(who().is_root ? error : forbidden(error)),
   );
   if (!changed) return note(t`${nameOf(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
-  const done = await present(path);
+  const done = await fetchCurrentVersion(path);
   const text = t`Restored ${nameOf(path)} as it was ${spoken(old.written)}.`;
   if (!done || before === undefined) return note(text);
-  offer(text, import.meta.url, undo, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
+  offer(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
 
 /** @param {Change} change */
-export async function undo(change) {
+export async function undoVersionRestore(change) {
   await takeBack(change);
   note(change.before ? t`Reverted ${nameOf(change.path)}.` : t`Deleted ${nameOf(change.path)} again.`);
 }
