@@ -17,60 +17,60 @@ import { pastOf } from "./past.js";
 /** @typedef {import("./past.js").Old} Old @typedef {import("../parts/dom.js").Child} Child */
 
 /** The scroll position, restored when another version is opened. @type {{path: string, top: number}} */
-let scrolled = { path: "", top: 0 };
+let savedScroll = { path: "", top: 0 };
 
-/** @param {HTMLElement} main @param {string} path @param {string | null} chosen id of a version @param {AbortSignal} signal */
-export async function showFile(main, path, chosen, signal) {
+/** @param {HTMLElement} main @param {string} path @param {string | null} selected id of a version @param {AbortSignal} signal */
+export async function showFile(main, path, selected, signal) {
   const draw = async () => {
-    const past = await pastOf(path, signal).catch((error) => {
+    const fileHistory = await pastOf(path, signal).catch((error) => {
       if (error instanceof Refusal && error.status === 404) return null;
       throw error;
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
-    if (!past) return refill(main, empty("history", t`No history found`, t`No file is known at ${path}.`, back));
-    const { now, olds, isCut } = past;
-    const all = now ? [now, ...olds] : olds;
-    const shown = all.find(({ version }) => version === chosen) ?? olds[0] ?? now;
-    const body = await comparison(path, shown, now === shown ? null : now, signal);
+    if (!fileHistory) return refill(main, empty("history", t`No history found`, t`No file is known at ${path}.`, back));
+    const { now, olds: previousVersions, isCut: isTruncated } = fileHistory;
+    const all = now ? [now, ...previousVersions] : previousVersions;
+    const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? now;
+    const body = await comparisonView(path, shown, now === shown ? null : now, signal);
     const versions = h(
       "section",
       { class: "card list", "aria-label": t`Versions` },
       h(
         "ul",
         { class: "lines" },
-        all.map((one, at) => row(path, one, all[at + 1], one === shown)),
-        isCut && h("li", { class: "soft" }, t`Only the latest ${olds.length} are listed.`),
+        all.map((fileVersion, at) => versionRow(path, fileVersion, all[at + 1], fileVersion === shown)),
+        isTruncated && h("li", { class: "soft" }, t`Only the latest ${previousVersions.length} are listed.`),
       ),
     );
-    versions.onscroll = () => (scrolled = { path, top: versions.scrollTop });
-    const others =
-      past.isInConflict &&
+    versions.onscroll = () => (savedScroll = { path, top: versions.scrollTop });
+    const conflictLink =
+      fileHistory.isInConflict &&
       h(
         "a",
         { class: "hint", href: `#/conflicts${encoded(path)}` },
         icon("conflicts"),
         t`This file has a conflicting version. Compare versions`,
       );
-    refill(main, head(path, past), others, h("div", { class: `chooser${chosen ? " one" : ""}` }, versions, body));
-    if (scrolled.path === path) versions.scrollTop = scrolled.top;
+    refill(main, historyHeading(path, fileHistory), conflictLink, h("div", { class: `chooser${selected ? " one" : ""}` }, versions, body));
+    if (savedScroll.path === path) versions.scrollTop = savedScroll.top;
   };
-  const soon = gathered(200, () => draw().catch(problem));
+  const scheduleRefresh = gathered(200, () => draw().catch(problem));
   listen(signal, ({ type, payload }) => {
-    const isHere = payload.entries?.some((/** @type {{path: string}} */ entry) => entry.path === path);
-    if (isHere || /^(versions_|reset)/.test(type)) soon();
+    const affectsFile = payload.entries?.some((/** @type {{path: string}} */ entry) => entry.path === path);
+    if (affectsFile || /^(versions_|reset)/.test(type)) scheduleRefresh();
   });
   await draw();
 }
 
 /** @param {string} path @param {import("./past.js").Past} past */
-function head(path, { now, olds }) {
+function historyHeading(path, { now, olds: previousVersions }) {
   const folder = folderOf(path);
-  const place = `#/files${folder === "/" ? "" : encoded(folder)}`;
-  const many = olds.length ? some(olds.length, "previous version") : t`No previous versions`;
+  const container = `#/files${folder === "/" ? "" : encoded(folder)}`;
+  const many = previousVersions.length ? some(previousVersions.length, "previous version") : t`No previous versions`;
   return heading(
     visible(nameOf(path)),
-    [now && h("a", { class: "button", href: `${place}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],
-    h("span", null, h("a", { href: place }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
+    [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],
+    h("span", null, h("a", { href: container }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
   );
 }
 
@@ -90,32 +90,32 @@ export function fate({ end, written, until, by, snapshots }) {
   return parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part));
 }
 
-/** @param {string} path @param {Old} one @param {Old | undefined} older @param {boolean} isShown */
-function row(path, one, older, isShown) {
-  const more = older ? one.size - older.size : 0;
+/** @param {string} path @param {Old} fileVersion @param {Old | undefined} older @param {boolean} isShown */
+function versionRow(path, fileVersion, older, isShown) {
+  const more = older ? fileVersion.size - older.size : 0;
   return h(
     "li",
     { class: isShown ? "shown" : null },
     h(
       "a",
       {
-        ...{ class: "grow", href: historyLink(path, one.version), "data-key": one.version },
+        ...{ class: "grow", href: historyLink(path, fileVersion.version), "data-key": fileVersion.version },
         "aria-current": isShown ? "true" : null,
       },
-      h("strong", null, one.end === "now" ? t`Current` : moment(one.written)),
-      h("small", null, fate(one)),
+      h("strong", null, fileVersion.end === "now" ? t`Current` : moment(fileVersion.written)),
+      h("small", null, fate(fileVersion)),
     ),
     h(
       "span",
       { class: "sizes" },
-      h("small", null, size(one.size)),
+      h("small", null, size(fileVersion.size)),
       older && h("small", null, more ? `${more > 0 ? "+" : "−"}${size(Math.abs(more))}` : t`same size`),
     ),
   );
 }
 
 /** @param {string} path @param {Old | null} shown @param {Old | null} now what it is compared with @param {AbortSignal} signal */
-async function comparison(path, shown, now, signal) {
+async function comparisonView(path, shown, now, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
   const contents = await beside(path, shown, now, signal).catch((error) => {
     if (error instanceof Refusal) return [h("p", { class: "refused" }, error.message)];
@@ -147,35 +147,35 @@ async function comparison(path, shown, now, signal) {
     h(
       "div",
       { class: "stack" },
-      h("div", { class: now ? "beside" : null }, card(path, shown, now ? "left" : ""), now && card(path, now, "right")),
+      h("div", { class: now ? "beside" : null }, versionCard(path, shown, now ? "left" : ""), now && versionCard(path, now, "right")),
       ...contents,
     ),
   );
 }
 
-/** @param {string} path @param {Old} one @param {"left" | "right" | ""} side */
-function card(path, one, side) {
-  const title = one.end === "now" ? t`Current` : capital(date(one.written));
-  const by = one.end === "deleted" ? "" : one.by;
+/** @param {string} path @param {Old} fileVersion @param {"left" | "right" | ""} side */
+function versionCard(path, fileVersion, side) {
+  const title = fileVersion.end === "now" ? t`Current` : capital(date(fileVersion.written));
+  const by = fileVersion.end === "deleted" ? "" : fileVersion.by;
   return h(
     "section",
     { class: `version ${side}`, "aria-label": t`Version: ${title}` },
-    h("div", null, h("h3", null, title), h("p", { class: "soft" }, size(one.size), by && ` · ${by}`)),
+    h("div", null, h("h3", null, title), h("p", { class: "soft" }, size(fileVersion.size), by && ` · ${by}`)),
     h(
       "div",
       { class: "row" },
       h(
         "a",
         {
-          ...{ class: "button quiet only-icon", href: hrefOf(path, one), download: nameOf(path), title: t`Download` },
+          ...{ class: "button quiet only-icon", href: hrefOf(path, fileVersion), download: nameOf(path), title: t`Download` },
           "aria-label": t`Download: ${title}`,
         },
         icon("download"),
       ),
-      mayReturn(one) &&
+      mayReturn(fileVersion) &&
         h(
           "button",
-          { class: "primary", "data-key": "back", onclick: doing(() => bringBack(path, one)) },
+          { class: "primary", "data-key": "back", onclick: doing(() => bringBack(path, fileVersion)) },
           icon("undo"),
           t`Restore`,
         ),
