@@ -17,31 +17,31 @@ import { historyLink, momentLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
- * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[], earliest?: number}} Then
+ * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[], earliest?: number}} RestoreResult
  */
 
-const DAY = 86_400_000;
-const WORDS = { back: t`will be restored`, older: t`will be reverted`, gone: t`will be deleted` };
+const DAY_MS = 86_400_000;
+const CHANGE_LABELS = { back: t`will be restored`, older: t`will be reverted`, gone: t`will be deleted` };
 
-/** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<Then>} */
-const restore = (path, json) =>
+/** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<RestoreResult>} */
+const postRestore = (path, json) =>
   call("POST", `/versions/restore${encoded(path)}`, { json }).catch((error) =>
     Promise.reject(who().is_root || json.dry_run ? error : forbidden(error)),
   );
 
-/** @param {HTMLElement} main @param {string} path @param {number} given 0 for yesterday @param {AbortSignal} signal */
-export async function showMoment(main, path, given, signal) {
-  const at = given || Date.now() - DAY;
+/** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */
+export async function showMoment(main, path, requestedTime, signal) {
+  const at = requestedTime || Date.now() - DAY_MS;
   const name = path === "/" ? t`All files` : visible(nameOf(path));
-  const place = h("div");
-  const when = h("input", { type: "datetime-local", required: true, value: local(at), max: local(Date.now()) });
+  const container = h("div");
+  const when = h("input", { type: "datetime-local", required: true, value: toDateTimeInputValue(at), max: toDateTimeInputValue(Date.now()) });
   const choose = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     // Keep the exact timestamp if the field was not edited.
-    location.hash = momentLink(path, when.value === local(at) ? at : new Date(when.value).getTime());
+    location.hash = momentLink(path, when.value === toDateTimeInputValue(at) ? at : new Date(when.value).getTime());
   };
-  const preview = () => restore(path, { at, dry_run: true, check_content: true });
-  const draw = async () => refill(place, ...found(path, at, await preview()));
+  const preview = () => postRestore(path, { at, dry_run: true, check_content: true });
+  const draw = async () => refill(container, ...restorePreview(path, at, await preview()));
   refill(
     main,
     heading(
@@ -55,41 +55,41 @@ export async function showMoment(main, path, given, signal) {
       field(t`Date and time`, when),
       h("button", { type: "submit" }, t`Preview restore`),
     ),
-    place,
+    container,
   );
-  const soon = gathered(500, () => draw().catch(problem));
-  listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && soon());
+  const scheduleRefresh = gathered(500, () => draw().catch(problem));
+  listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());
   await draw();
 }
 
 /** Formats a local time for the input field. @param {number} at */
-const local = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
+const toDateTimeInputValue = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 
 /** Lists the names of the first few paths. @param {string[]} paths @param {number} total */
-function named(paths, total) {
+function listFirstNames(paths, total) {
   const first = paths.slice(0, 5).map((one) => visible(nameOf(one)));
   return list(total > first.length ? [...first, t`${count(total - first.length)} more`] : first);
 }
 
-/** @param {string} path @param {number} at @param {Then} then */
-function found(path, at, { changed, changes, unknown, stays, earliest, private: left = [] }) {
-  const root = left.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
+/** @param {string} path @param {number} at @param {RestoreResult} then */
+function restorePreview(path, at, { changed, changes, unknown, stays: unrestoredCount, earliest, private: skippedPrivate = [] }) {
+  const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
   if (root) return [empty("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
     const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
     return [empty("history", t`No files yet`, t`The first files were added ${spoken(earliest)}.`, later)];
   }
-  const text = t`No version from that time is available for ${named(unknown, stays)}. Those files will be left unchanged.`;
-  const warning = `${unknown.length ? text : ""}${stayed(left)}`;
-  const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
-  const same = left.length ? "" : t`All files with a version from that time already match it.`;
-  if (!changed) return [told, empty("check", t`Nothing to restore`, same)];
+  const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
+  const warning = `${unknown.length ? text : ""}${stayed(skippedPrivate)}`;
+  const warningElement = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
+  const same = skippedPrivate.length ? "" : t`All files with a version from that time already match it.`;
+  if (!changed) return [warningElement, empty("check", t`Nothing to restore`, same)];
   // Omit a folder if a change inside it is listed.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
-  const rows = changes.filter((change) => !folders.has(change.path)).map(row);
-  const act = doing(() => bringBackAll(path, at));
+  const rows = changes.filter((change) => !folders.has(change.path)).map(changeRow);
+  const act = doing(() => restoreToTime(path, at));
   return [
-    told,
+    warningElement,
     section(
       t`Changes to apply`,
       [h("button", { class: "primary", onclick: act }, icon("undo"), t`Restore this state`)],
@@ -100,41 +100,41 @@ function found(path, at, { changed, changes, unknown, stays, earliest, private: 
 }
 
 /** @param {Change} change */
-const row = ({ path, change, version, size: bytes, was_at: place }) =>
+const changeRow = ({ path, change, version, size: bytes, was_at: previousPath }) =>
   h(
     "li",
     null,
     h(
       "a",
-      { class: "grow", href: historyLink(place ?? path, version ?? undefined) },
+      { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
       h("strong", { class: "clip", dir: "auto" }, visible(nameOf(path))),
       h("small", { class: "clip" }, h("bdi", null, folderOf(path)), version && ` · ${size(bytes)}`),
     ),
-    h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, WORDS[change]),
+    h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, CHANGE_LABELS[change]),
   );
 
 /** @param {string} path @param {number} at */
-async function bringBackAll(path, at) {
-  const { changed, before, stays, unknown, private: left } = await restore(path, { at });
+async function restoreToTime(path, at) {
+  const { changed, before, stays: unrestoredCount, unknown, private: skippedPrivate } = await postRestore(path, { at });
   const complete =
     path === "/"
       ? t`Restored all files as they were ${spoken(at)}: ${some(changed, "change")}.`
       : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${some(changed, "change")}.`;
-  const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${named(unknown, stays)}.`;
-  const text = stays ? partial : complete;
-  if (before && changed) offer(text + stayed(left), import.meta.url, undo, path, before);
-  else note(text + stayed(left));
+  const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
+  const text = unrestoredCount ? partial : complete;
+  if (before && changed) offer(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
+  else note(text + stayed(skippedPrivate));
 }
 
 /** @param {string} path @param {number} before the moment before it was brought back */
-export async function undo(path, before) {
+export async function undoRestoreToTime(path, before) {
   // Do not silently revert changes that others have made since.
-  const since = await restore(path, { at: before + 1, dry_run: true });
+  const since = await postRestore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
     location.hash = momentLink(path, before);
     return note(t`Files have changed since the restore, so it was not undone. Review the changes.`);
   }
-  const { stays, unknown } = await restore(path, { at: before });
-  if (stays) throw new Error(t`Partially undone. Could not restore ${named(unknown, stays)}.`);
+  const { stays: unrestoredCount, unknown } = await postRestore(path, { at: before });
+  if (unrestoredCount) throw new Error(t`Partially undone. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`);
   note(t`${nameOf(path) || t`All files`}: the restore was undone.`);
 }
