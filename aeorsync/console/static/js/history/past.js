@@ -22,37 +22,37 @@ import { snapshotName } from "../parts/words.js";
  * @typedef {import("../shapes.js").Step} Step @typedef {import("../shapes.js").Kept} Kept
  */
 
-const MOST = 1000;
+const MAX_VERSIONS = 1000;
 
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Past>} */
 export async function pastOf(path, signal) {
   /** @type {{history: Step[], kept: Kept[]}} */
-  const { history, kept } = await get(`/versions/history${encoded(path)}?limit=${MOST}`, signal);
+  const { history, kept } = await get(`/versions/history${encoded(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.
-  const isThere = history.length > 0 && history[0].change_type !== "deleted";
-  const now = isThere ? { ...ofStep(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;
-  const olds = kept.map(ofKept);
-  for (const step of history.slice(isThere ? 1 : 0)) {
-    if (!step.version) continue;
-    const old = ofStep(step);
-    const same = olds.find(({ version }) => version === old.version) ?? olds.find(({ hash }) => hash === old.hash);
+  const exists = history.length > 0 && history[0].change_type !== "deleted";
+  const now = exists ? { ...fromHistoryEntry(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;
+  const previousVersions = kept.map(fromRetainedVersion);
+  for (const entry of history.slice(exists ? 1 : 0)) {
+    if (!entry.version) continue;
+    const old = fromHistoryEntry(entry);
+    const same = previousVersions.find(({ version }) => version === old.version) ?? previousVersions.find(({ hash }) => hash === old.hash);
     if (same) same.snapshots.push(...old.snapshots);
-    else olds.push(old);
+    else previousVersions.push(old);
   }
-  olds.sort((one, other) => other.until - one.until || other.written - one.written);
-  return { now, olds, isCut: kept.length === MOST, isInConflict: isThere && history[0].conflict };
+  previousVersions.sort((one, other) => other.until - one.until || other.written - one.written);
+  return { now, olds: previousVersions, isCut: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
 /** @param {Step} step @returns {Old} */
-const ofStep = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...step }) => ({
+const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
-  written: step.updated_at ?? timestamp,
-  by: [personOf(step), step.node_name].filter(Boolean).join(t` on `),
-  snapshots: step.snapshot === "HEAD" || step.snapshot === step.id ? [] : [snapshotName(step.snapshot)],
+  written: entry.updated_at ?? timestamp,
+  by: [personOf(entry), entry.node_name].filter(Boolean).join(t` on `),
+  snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotName(entry.snapshot)],
 });
 
 /** @param {Kept} kept @returns {Old} */
-const ofKept = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
+const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
   ...{ version, kind, size, hash, written, until, end },
   by: personOf({ author }) ?? "",
   snapshots: [],
