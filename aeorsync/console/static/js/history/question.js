@@ -17,25 +17,25 @@ import { historyLink, momentLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").Old} Old */
-/** @typedef {{path: string, entry_type: number, deleted_at: number}} Gone */
+/** @typedef {{path: string, entry_type: number, deleted_at: number}} DeletedEntry */
 
-const DAY = 86_400_000;
-const MOST = 20;
-const VERSIONS = 3;
-const NOTHING = t`Try a shorter part of the name, or browse the history of the folder that contained the file.`;
+const DAY_MS = 86_400_000;
+const MAX_RESULTS = 20;
+const MAX_VERSIONS_PER_FILE = 3;
+const NO_RESULTS_HINT = t`Try a shorter part of the name, or browse the history of the folder that contained the file.`;
 
 /** @param {HTMLElement} main @param {URLSearchParams} query @param {AbortSignal} signal */
 export async function showQuestion(main, query, signal) {
   const [name, day] = [query.get("name") ?? "", query.get("day") ?? ""];
-  const ask = (/** @type {SubmitEvent} */ event) => {
+  const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const given = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-    const asked = new URLSearchParams({ name: String(given.get("name")).trim(), day: String(given.get("day")) });
-    location.hash = `#/history?${asked}`;
+    const formData = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
+    const parameters = new URLSearchParams({ name: String(formData.get("name")).trim(), day: String(formData.get("day")) });
+    location.hash = `#/history?${parameters}`;
   };
   const today = new Date().toLocaleDateString("sv"); // in the date input's format
   const plain = { autocomplete: "off", spellcheck: "false" };
-  const place = h("div");
+  const container = h("div");
   refill(
     main,
     heading(
@@ -45,26 +45,26 @@ export async function showQuestion(main, query, signal) {
     ),
     h(
       "form",
-      { class: "card asked", onsubmit: ask, role: "search" },
+      { class: "card asked", onsubmit: submit, role: "search" },
       field(t`File name or part of it`, h("input", { name: "name", required: true, value: name, ...plain })),
       field(t`Date (optional)`, h("input", { name: "day", type: "date", value: day, max: today })),
       h("button", { class: "primary", type: "submit" }, icon("search"), t`Search`),
     ),
-    place,
+    container,
   );
   if (!name) return;
-  const begin = day ? new Date(`${day}T00:00`).getTime() : NaN;
+  const dayStart = day ? new Date(`${day}T00:00`).getTime() : NaN;
   /** @type {Set<string>} */
   let shown = new Set();
   const draw = async () => {
-    /** @type {[{items: Gone[], total: number}, {items: Entry[], next: string | null}]} */
-    const [gone, there] = await Promise.all([
-      get(`/files/deleted?${new URLSearchParams({ path: "/", name, limit: String(MOST) })}`, signal),
-      get(`/files?${new URLSearchParams({ name, after: "", limit: String(MOST) })}`, signal),
+    /** @type {[{items: DeletedEntry[], total: number}, {items: Entry[], next: string | null}]} */
+    const [deleted, existing] = await Promise.all([
+      get(`/files/deleted?${new URLSearchParams({ path: "/", name, limit: String(MAX_RESULTS) })}`, signal),
+      get(`/files?${new URLSearchParams({ name, after: "", limit: String(MAX_RESULTS) })}`, signal),
     ]);
-    const all = [...gone.items, ...there.items];
+    const all = [...deleted.items, ...existing.items];
     shown = new Set(all.map(({ path }) => path));
-    const rows = await Promise.all(all.map((one) => row(one, begin, signal)));
+    const rows = await Promise.all(all.map((entry) => resultRow(entry, dayStart, signal)));
     const group = (/** @type {string} */ title, /** @type {HTMLElement[]} */ found, /** @type {boolean} */ hasMore) =>
       found.length > 0 &&
       section(
@@ -74,15 +74,15 @@ export async function showQuestion(main, query, signal) {
         hasMore && h("p", { class: "soft" }, t`There are more results. Enter more of the name to narrow the search.`),
       );
     refill(
-      place,
+      container,
       h("p", { class: "unseen", role: "status" }, some(all.length, "match", "matches")),
-      group(t`Deleted`, rows.slice(0, gone.items.length), gone.total > MOST),
-      group(t`Existing files`, rows.slice(gone.items.length), !!there.next),
-      !all.length && empty("search", t`No results for “${name}”`, NOTHING),
+      group(t`Deleted`, rows.slice(0, deleted.items.length), deleted.total > MAX_RESULTS),
+      group(t`Existing files`, rows.slice(deleted.items.length), !!existing.next),
+      !all.length && empty("search", t`No results for “${name}”`, NO_RESULTS_HINT),
     );
   };
-  const soon = gathered(500, () => draw().catch(problem));
-  listen(signal, ({ payload }) => payload.entries?.some((/** @type {Entry} */ { path }) => shown.has(path)) && soon());
+  const scheduleRefresh = gathered(500, () => draw().catch(problem));
+  listen(signal, ({ payload }) => payload.entries?.some((/** @type {Entry} */ { path }) => shown.has(path)) && scheduleRefresh());
   await draw();
 }
 
@@ -93,20 +93,20 @@ function chooseFolder() {
   });
 }
 
-/** @param {Gone | Entry} one @param {number} day when it began; NaN for any @param {AbortSignal} signal */
-async function row(one, day, signal) {
-  const { path, entry_type: type } = one;
-  const end = "deleted_at" in one ? one.deleted_at : Infinity;
+/** @param {DeletedEntry | Entry} entry @param {number} day when it began; NaN for any @param {AbortSignal} signal */
+async function resultRow(entry, day, signal) {
+  const { path, entry_type: type } = entry;
+  const end = "deleted_at" in entry ? entry.deleted_at : Infinity;
   // The item was last complete just before its deletion.
-  const at = Math.min(day ? day + DAY - 1 : Infinity, end - 1, Date.now() - 1);
+  const at = Math.min(day ? day + DAY_MS - 1 : Infinity, end - 1, Date.now() - 1);
   const isFolder = type === 3;
   const content = isFolder
     ? h("a", { class: "button", href: momentLink(path, at) }, t`As it was ${date(at)}`)
-    : await versions(one, day, signal);
+    : await versionsNearDay(entry, day, signal);
   return h(
     "li",
     null,
-    icon(iconOf({ entry_type: type, content_type: "content_type" in one ? one.content_type : null })),
+    icon(iconOf({ entry_type: type, content_type: "content_type" in entry ? entry.content_type : null })),
     h(
       "div",
       { class: "grow" },
@@ -129,16 +129,16 @@ async function row(one, day, signal) {
 /**
  * Lists a file's versions that existed on a day, or were closest to it.
  *
- * @param {Gone | Entry} one @param {number} day @param {AbortSignal} signal
+ * @param {DeletedEntry | Entry} entry @param {number} day @param {AbortSignal} signal
  */
-async function versions(one, day, signal) {
-  const { path } = one;
-  const { now, olds } = await pastOf(path, signal);
-  const all = now ? [now, ...olds] : olds;
-  const away = (/** @type {Old} */ { written, until }) => (day ? Math.max(0, written - (day + DAY), day - until) : 0);
-  const near = [...all].sort((a, b) => away(a) - away(b)).slice(0, VERSIONS);
-  const mayWrite = "deleted_at" in one || may(one, "u");
-  const rows = all.filter((old) => near.includes(old)).map((old) => version(path, old, mayWrite));
+async function versionsNearDay(entry, day, signal) {
+  const { path } = entry;
+  const { now, olds: previousVersions } = await pastOf(path, signal);
+  const all = now ? [now, ...previousVersions] : previousVersions;
+  const distance = (/** @type {Old} */ { written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
+  const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);
+  const canWrite = "deleted_at" in entry || may(entry, "u");
+  const rows = all.filter((old) => near.includes(old)).map((old) => versionRow(path, old, canWrite));
   const rest = all.length - rows.length;
   return h(
     "ul",
@@ -148,9 +148,9 @@ async function versions(one, day, signal) {
   );
 }
 
-/** @param {string} path @param {Old} old @param {boolean} mayWrite */
-function version(path, old, mayWrite) {
-  const of = `${nameOf(path)}, ${date(old.written)}`;
+/** @param {string} path @param {Old} old @param {boolean} canWrite */
+function versionRow(path, old, canWrite) {
+  const versionLabel = `${nameOf(path)}, ${date(old.written)}`;
   return h(
     "li",
     null,
@@ -163,10 +163,10 @@ function version(path, old, mayWrite) {
     h(
       "div",
       { class: "row" },
-      h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${of}` }, t`View`),
-      mayWrite &&
+      h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${versionLabel}` }, t`View`),
+      canWrite &&
         mayReturn(old) &&
-        h("button", { onclick: doing(() => bringBack(path, old)), "aria-label": t`Restore ${of}` }, t`Restore`),
+        h("button", { onclick: doing(() => bringBack(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
     ),
   );
 }
