@@ -12,7 +12,7 @@ import { count, dated, list, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
 
 /**
- * @typedef {object} Entry
+ * @typedef {object} TimelineEntry
  * @property {number} began_at
  * @property {number | null} restore_at
  * @property {NonNullable<import("../shapes.js").Version["author"]>[]} authors
@@ -24,11 +24,11 @@ import { momentLink } from "./links.js";
  * @property {string | null} damage
  * @property {string[]} examples
  *
- * @typedef {{entries: Entry[], next: number | null}} Page
+ * @typedef {{entries: TimelineEntry[], next: number | null}} TimelinePage
  */
 
 /** @type {Record<string, string>} */
-const DAMAGE = {
+const DAMAGE_DESCRIPTIONS = {
   overwritten: t`Many files were overwritten.`,
   backdated: t`Many files were replaced with older versions.`,
   renamed: t`Many files were rewritten or given another extension.`,
@@ -39,7 +39,7 @@ const REFRESH_MS = 2000;
 
 /** @param {HTMLElement} main @param {string} path @param {AbortSignal} signal */
 export async function showTimeline(main, path, signal) {
-  const place = h("div");
+  const container = h("div");
   refill(
     main,
     heading(
@@ -47,37 +47,37 @@ export async function showTimeline(main, path, signal) {
       [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
       t`Restoring undoes a change and all later changes. You will see a preview first.`,
     ),
-    place,
+    container,
   );
-  /** @type {Page} */
+  /** @type {TimelinePage} */
   let shown = { entries: [], next: null };
   let isPaged = false;
-  const draw = () => refill(place, ...content(path, shown, doing(loadEarlier)));
+  const draw = () => refill(container, ...timelineView(path, shown, doing(loadEarlier)));
   const loadEarlier = async () => {
     isPaged = true;
     const { entries, next: before } = shown;
-    const page = await load(path, before, signal);
+    const page = await fetchTimelinePage(path, before, signal);
     shown = { entries: [...entries, ...page.entries], next: page.next };
     draw();
-    place.querySelectorAll("li")[entries.length]?.querySelector("a")?.focus();
+    container.querySelectorAll("li")[entries.length]?.querySelector("a")?.focus();
   };
   const refresh = async () => {
-    const page = await load(path, null, signal);
+    const page = await fetchTimelinePage(path, null, signal);
     // Do not refresh once the user has loaded earlier pages.
     if (isPaged) return;
     shown = page;
     draw();
   };
-  const soon = gathered(REFRESH_MS, () => refresh().catch(problem));
+  const scheduleRefresh = gathered(REFRESH_MS, () => refresh().catch(problem));
   const isInside = (/** @type {{path: string}} */ one) => path === "/" || `${one.path}/`.startsWith(`${path}/`);
   listen(signal, ({ type, payload }) => {
-    if (!isPaged && (payload.entries?.some(isInside) || /^(versions_restored|reset)/.test(type))) soon();
+    if (!isPaged && (payload.entries?.some(isInside) || /^(versions_restored|reset)/.test(type))) scheduleRefresh();
   });
   await refresh();
 }
 
-/** @param {string} path @param {number | null} before @param {AbortSignal} signal @returns {Promise<Page>} */
-async function load(path, before, signal) {
+/** @param {string} path @param {number | null} before @param {AbortSignal} signal @returns {Promise<TimelinePage>} */
+async function fetchTimelinePage(path, before, signal) {
   try {
     return await get(`/versions/timeline${encoded(path)}${before === null ? "" : `?before=${before}`}`, signal);
   } catch (error) {
@@ -86,18 +86,18 @@ async function load(path, before, signal) {
   }
 }
 
-/** @param {string} path @param {Page} page @param {(event: Event) => unknown} loadEarlier */
-function content(path, { entries, next }, loadEarlier) {
+/** @param {string} path @param {TimelinePage} page @param {(event: Event) => unknown} loadEarlier */
+function timelineView(path, { entries, next }, loadEarlier) {
   if (!entries.length) return [empty("history", t`No changes`, t`No changes have been recorded for this folder.`)];
-  const rows = entries.map((entry) => row(path, entry));
+  const rows = entries.map((entry) => timelineRow(path, entry));
   return [
     h("section", { class: "card", "aria-label": t`Timeline` }, h("ul", { class: "lines timeline" }, rows)),
     next !== null && h("button", { onclick: loadEarlier }, t`Show earlier changes`),
   ];
 }
 
-/** @param {Entry} entry */
-const summary = ({ restored, added, changed, renamed, deleted }) =>
+/** @param {TimelineEntry} entry */
+const describeChangeCounts = ({ restored, added, changed, renamed, deleted }) =>
   [
     restored && t`${count(restored)} restored`,
     added && t`${count(added)} added`,
@@ -108,8 +108,8 @@ const summary = ({ restored, added, changed, renamed, deleted }) =>
     .filter(Boolean)
     .join(", ");
 
-/** @param {string} path @param {Entry} entry */
-function row(path, entry) {
+/** @param {string} path @param {TimelineEntry} entry */
+function timelineRow(path, entry) {
   const { began_at: began, restore_at: at, authors, damage, examples } = entry;
   const people = new Set(authors.map((author) => personOf({ author }) ?? t`a deleted key`));
   const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
@@ -120,10 +120,10 @@ function row(path, entry) {
     h(
       "div",
       { class: "grow" },
-      h("strong", null, summary(entry), " ", !!damage && h("span", { class: "tag bad" }, t`Possible damage`)),
+      h("strong", null, describeChangeCounts(entry), " ", !!damage && h("span", { class: "tag bad" }, t`Possible damage`)),
       h("small", null, moment(began), people.size > 0 && ` · ${list([...people])}`),
       h("small", { class: "clip" }, h("bdi", null, names)),
-      !!damage && h("small", null, DAMAGE[damage]),
+      !!damage && h("small", null, DAMAGE_DESCRIPTIONS[damage]),
     ),
     at !== null &&
       h(
@@ -131,7 +131,7 @@ function row(path, entry) {
         {
           class: damage ? "button primary" : "button",
           href: momentLink(path, at),
-          "aria-label": t`Restore to before this: ${summary(entry)}, ${dated(began)}`,
+          "aria-label": t`Restore to before this: ${describeChangeCounts(entry)}, ${dated(began)}`,
         },
         icon("undo"),
         t`Restore to before this`,
