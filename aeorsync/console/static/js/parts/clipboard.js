@@ -5,12 +5,12 @@ import { t } from "./texts.js";
 export async function copy(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   // Elements outside an open dialog cannot be selected.
-  const place = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body;
+  const container = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body;
   const focused = /** @type {HTMLElement | null} */ (document.activeElement);
   const area = document.createElement("textarea");
   area.className = "unseen";
   area.value = text;
-  place.append(area);
+  container.append(area);
   area.select();
   const isCopied = document.execCommand("copy");
   area.remove();
