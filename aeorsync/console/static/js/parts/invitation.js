@@ -5,35 +5,35 @@ import { h } from "./dom.js";
 import { t } from "./texts.js";
 
 /** @typedef {{code: string, command: string, path: string | null, url: string, expires_at: number}} Invitation */
-/** @typedef {{state: "open" | "used" | "ended", label: string | null}} Told */
+/** @typedef {{state: "open" | "used" | "ended", label: string | null}} InvitationStatus */
 
-const LOOK_EVERY = 2000;
+const POLL_INTERVAL_MS = 2000;
 
-/** @param {object} asked @returns {Promise<Invitation>} */
-export const invite = (asked) => call("POST", "/invitations", { json: asked });
+/** @param {object} request @returns {Promise<Invitation>} */
+export const invite = (request) => call("POST", "/invitations", { json: request });
 
-/** @param {Invitation} made @param {string} where @param {string} [command] */
-export const instructions = ({ expires_at: end, command: usual }, where, command = usual) => [
-  h("p", null, where),
+/** @param {Invitation} made @param {string} introduction @param {string} [command] */
+export const instructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
+  h("p", null, introduction),
   copyable(command, t`Command to run`),
-  h("p", { class: "soft" }, t`The code can be used once and expires at ${new Date(end).toLocaleTimeString([], { timeStyle: "short" })}.`),
+  h("p", { class: "soft" }, t`The code can be used once and expires at ${new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" })}.`),
 ];
 
-/** @param {string} whom */
-export const waiting = (whom) => h("p", { class: "waits", role: "status" }, h("i", { "aria-hidden": "true" }), t`Waiting for ${whom}…`);
+/** @param {string} subject */
+export const waiting = (subject) => h("p", { class: "waits", role: "status" }, h("i", { "aria-hidden": "true" }), t`Waiting for ${subject}…`);
 
 /**
  * Polls until the code is used or expires, and returns the means to stop polling.
  *
- * @param {Invitation} made @param {(told: Told) => unknown} then
+ * @param {Invitation} made @param {(status: InvitationStatus) => unknown} onFinished
  */
-export function follow({ code }, then) {
+export function follow({ code }, onFinished) {
   const timer = setInterval(async () => {
-    /** @type {Told | null} */
-    const told = await get(`/invitations/${code.split("-")[0]}`).catch(() => null);
-    if (!told || told.state === "open") return;
+    /** @type {InvitationStatus | null} */
+    const status = await get(`/invitations/${code.split("-")[0]}`).catch(() => null);
+    if (!status || status.state === "open") return;
     clearInterval(timer);
-    then(told);
-  }, LOOK_EVERY);
+    onFinished(status);
+  }, POLL_INTERVAL_MS);
   return () => clearInterval(timer);
 }
