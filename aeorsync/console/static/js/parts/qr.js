@@ -2,11 +2,11 @@
 import { send } from "./api.js";
 import { h } from "./dom.js";
 
-/** @param {string} text @param {string} what @param {...import("./dom.js").Child} beside */
-export async function qrCode(text, what, ...beside) {
-  const drawn = await send("POST", "/console/qr", { json: { text } });
-  const url = URL.createObjectURL(await drawn.blob());
-  const picture = h("img", { src: url, alt: what, width: 148, height: 148 });
-  picture.onload = () => URL.revokeObjectURL(url);
-  return h("div", { class: "scan" }, picture, h("p", { class: "soft" }, ...beside));
+/** @param {string} text @param {string} altText @param {...import("./dom.js").Child} caption */
+export async function qrCode(text, altText, ...caption) {
+  const response = await send("POST", "/console/qr", { json: { text } });
+  const url = URL.createObjectURL(await response.blob());
+  const image = h("img", { src: url, alt: altText, width: 148, height: 148 });
+  image.onload = () => URL.revokeObjectURL(url);
+  return h("div", { class: "scan" }, image, h("p", { class: "soft" }, ...caption));
 }
