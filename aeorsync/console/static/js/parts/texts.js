@@ -4,15 +4,15 @@
  * one that matches the browser's language. Missing entries fall back to English.
  */
 
-const answer = await fetch(new URL("../../texts.json", import.meta.url)).catch(() => null);
+const response = await fetch(new URL("../../texts.json", import.meta.url)).catch(() => null);
 /** @type {Record<string, string | Partial<Record<Intl.LDMLPluralRule, string>>>} */
-const texts = (answer?.ok && (await answer.json().catch(() => null))) || {};
-const language = answer?.headers.get("Content-Language") ?? "en";
+const translations = (response?.ok && (await response.json().catch(() => null))) || {};
+const language = response?.headers.get("Content-Language") ?? "en";
 const plurals = new Intl.PluralRules(language);
 document.documentElement.lang = language;
 
 /** @param {string} text @param {unknown[]} values */
-const filled = (text, values) => text.replace(/\{(\d+)\}/g, (_, place) => String(values[place]));
+const fillPlaceholders = (text, values) => text.replace(/\{(\d+)\}/g, (_, index) => String(values[index]));
 
 /**
  * Translates a text. Surrounding spaces are not part of the key.
@@ -20,18 +20,18 @@ const filled = (text, values) => text.replace(/\{(\d+)\}/g, (_, place) => String
  * @param {readonly string[]} parts @param {...unknown} values
  */
 export function t(parts, ...values) {
-  const english = parts.reduce((all, part, place) => `${all}{${place - 1}}${part}`);
-  const found = texts[english.trim()];
-  return filled(typeof found === "string" ? english.replace(english.trim(), () => found) : english, values);
+  const english = parts.reduce((all, part, index) => `${all}{${index - 1}}${part}`);
+  const found = translations[english.trim()];
+  return fillPlaceholders(typeof found === "string" ? english.replace(english.trim(), () => found) : english, values);
 }
 
 /**
  * Formats a count with the language's plural form.
  *
- * @param {number} value @param {string} shown the number as it is written @param {string} one @param {string} many
+ * @param {number} value @param {string} formattedValue the number as it is written @param {string} singular @param {string} pluralForm
  */
-export function plural(value, shown, one, many) {
-  const forms = texts[`{0} ${one}|${many}`];
+export function plural(value, formattedValue, singular, pluralForm) {
+  const forms = translations[`{0} ${singular}|${pluralForm}`];
   const found = typeof forms === "object" && (forms[plurals.select(value)] ?? forms.other);
-  return filled(found || `{0} ${value === 1 ? one : many}`, [shown]);
+  return fillPlaceholders(found || `{0} ${value === 1 ? singular : pluralForm}`, [formattedValue]);
 }
