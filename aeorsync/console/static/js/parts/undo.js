@@ -3,10 +3,10 @@ import { who } from "../session.js";
 import { note, problem } from "./notices.js";
 import { t } from "./texts.js";
 
-/** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} Offer */
+/** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} UndoOffer */
 
 /** The maximum age of an offer that is shown again after a reload. */
-const LATELY = 5 * 60_000;
+const MAX_OFFER_AGE_MS = 5 * 60_000;
 
 /** Reads a value stored in this window for the signed-in key. @param {string} name */
 export const recall = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
@@ -25,25 +25,25 @@ export function retain(name, value) {
  * @template {unknown[]} Given
  * @param {string} text what was done
  * @param {string} module `import.meta.url` of the module that exports `back`
- * @param {(...given: Given) => unknown} back
- * @param {Given} given plain data
+ * @param {(...given: Given) => unknown} undoFunction
+ * @param {Given} args plain data
  */
-export function offer(text, module, back, ...given) {
-  const made = { text, module, name: back.name, given, at: Date.now() };
-  retain("undo", made);
-  show(made);
+export function offer(text, module, undoFunction, ...args) {
+  const offer = { text, module, name: undoFunction.name, given: args, at: Date.now() };
+  retain("undo", offer);
+  showUndoNotice(offer);
 }
 
 /** Shows the latest offer again after a page load. */
 export function offerAgain() {
-  /** @type {Offer | null} */
+  /** @type {UndoOffer | null} */
   const last = recall("undo");
-  if (last && Date.now() - last.at < LATELY) show(last);
+  if (last && Date.now() - last.at < MAX_OFFER_AGE_MS) showUndoNotice(last);
 }
 
-/** @param {Offer} made */
-function show({ text, module, name, given, at }) {
-  const end = () => recall("undo")?.at === at && retain("undo", null);
-  const go = () => (end(), import(module).then((found) => found[name](...given)).catch(problem));
-  note(text, { label: t`Undo`, go, declined: end });
+/** @param {UndoOffer} made */
+function showUndoNotice({ text, module, name, given: args, at }) {
+  const clearOffer = () => recall("undo")?.at === at && retain("undo", null);
+  const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(problem));
+  note(text, { label: t`Undo`, go: runUndo, declined: clearOffer });
 }
