@@ -5,29 +5,29 @@ import { problem } from "./notices.js";
 
 /** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} Waiting */
 
-const AT_MOST = 100;
+const MAX_CONFLICTS = 100;
 
 /** @type {Set<(waiting: Waiting) => void>} */
 const watchers = new Set();
 /** @type {Waiting | null} */
-let known = null;
+let latestConflicts = null;
 
 /** Starts tracking conflicts, refreshing on events. @param {AbortSignal} signal */
 export function follow(signal) {
-  const look = async () => {
-    known = /** @type {Waiting} */ (await get(`/sync/conflicts?limit=${AT_MOST}`, signal));
-    for (const show of watchers) show(known);
+  const refresh = async () => {
+    latestConflicts = /** @type {Waiting} */ (await get(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
+    for (const show of watchers) show(latestConflicts);
   };
-  const soon = gathered(400, () => look().catch(problem));
-  listen(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && soon());
-  look().catch(problem);
+  const scheduleRefresh = gathered(400, () => refresh().catch(problem));
+  listen(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
+  refresh().catch(problem);
 }
 
-/** @param {AbortSignal} signal @param {(waiting: Waiting) => void} show called now, if they are known, and on each change */
+/** @param {AbortSignal} signal @param {(unresolved: Waiting) => void} show called now, if they are known, and on each change */
 export function watchConflicts(signal, show) {
   watchers.add(show);
   signal.addEventListener("abort", () => watchers.delete(show));
-  if (known) show(known);
+  if (latestConflicts) show(latestConflicts);
 }
 
 /** Formats the count: "7", or "100+" if the list is truncated. @param {Waiting} waiting */
