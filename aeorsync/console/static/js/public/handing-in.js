@@ -10,52 +10,52 @@ import { HOME } from "./link.js";
 
 /** @typedef {import("../parts/dropped.js").Found} Found */
 
-const AT_ONCE = 2;
-const PAUSES = [1, 2, 5, 10, 20, 30];
+const MAX_CONCURRENT_UPLOADS = 2;
+const RETRY_DELAYS_S = [1, 2, 5, 10, 20, 30];
 
-/** @param {import("./link.js").Shared} shown */
-export function handIn(shown) {
-  const who = h("input", { id: "who", autocomplete: "name", maxlength: 100 });
+/** @param {import("./link.js").Shared} listing */
+export function handIn(listing) {
+  const nameInput = h("input", { id: "who", autocomplete: "name", maxlength: 100 });
   const rows = h("ul", { class: "lines" });
   const card = h("div", { class: "card", hidden: true }, rows);
   /** @type {(() => Promise<void>)[]} */
-  const waiting = [];
+  const queued = [];
   let running = 0;
   const next = async () => {
-    const work = running < AT_ONCE ? waiting.shift() : undefined;
+    const work = running < MAX_CONCURRENT_UPLOADS ? queued.shift() : undefined;
     if (!work) return;
     running += 1;
     await work();
     running -= 1;
-    if (!running && !waiting.length) {
-      const refused = rows.querySelectorAll(".bad").length;
-      say(refused ? t`Not uploaded: ${some(refused, "file")}.` : t`All files uploaded.`);
+    if (!running && !queued.length) {
+      const failedCount = rows.querySelectorAll(".bad").length;
+      say(failedCount ? t`Not uploaded: ${some(failedCount, "file")}.` : t`All files uploaded.`);
     }
     next();
   };
-  const take = (/** @type {Found[]} */ files) => {
+  const enqueue = (/** @type {Found[]} */ files) => {
     // A slash in the name would create subfolders.
-    const folder = who.value.trim().replaceAll("/", "-").replace(/^\.+/, "");
+    const folder = nameInput.value.trim().replaceAll("/", "-").replace(/^\.+/, "");
     for (const { file, path } of files) {
-      const one = sending(file, folder ? `/${folder}${path}` : path);
+      const one = createFileUpload(file, folder ? `/${folder}${path}` : path);
       rows.prepend(one.element);
-      waiting.push(one.send);
+      queued.push(one.send);
       next();
     }
     card.hidden = !rows.childElementCount;
   };
-  addEventListener("beforeunload", (event) => (running || waiting.length) && event.preventDefault());
+  addEventListener("beforeunload", (event) => (running || queued.length) && event.preventDefault());
   const input = h("input", { type: "file", multiple: true });
   input.onchange = () => {
-    take([...(input.files ?? [])].map((file) => ({ file, path: `/${file.name}` })));
+    enqueue([...(input.files ?? [])].map((file) => ({ file, path: `/${file.name}` })));
     input.value = "";
   };
   const drop = async (/** @type {DragEvent} */ event) => {
     event.preventDefault();
     area.classList.remove("over");
-    const { files, unread } = await dropped(event, "/", () => {});
-    take(files);
-    if (unread.length) note(t`${some(unread.length, "file")} could not be read on this device.`);
+    const { files, unread: unreadable } = await dropped(event, "/", () => {});
+    enqueue(files);
+    if (unreadable.length) note(t`${some(unreadable.length, "file")} could not be read on this device.`);
   };
   const over = (/** @type {DragEvent} */ event) => {
     event.preventDefault();
@@ -66,7 +66,7 @@ export function handIn(shown) {
     { class: "drop", ondragover: over, ondragleave: over, ondrop: (/** @type {DragEvent} */ event) => drop(event).catch(problem) },
     icon("upload"),
     h("strong", null, t`Drop files or folders here`),
-    shown.space && h("span", { class: "soft" }, t`up to ${size(shown.space)}`),
+    listing.space && h("span", { class: "soft" }, t`up to ${size(listing.space)}`),
     h("span", { class: "button" }, t`Select files`),
     input,
   );
@@ -77,49 +77,49 @@ export function handIn(shown) {
       h(
         "div",
         null,
-        h("h1", { dir: "auto" }, shown.title),
+        h("h1", { dir: "auto" }, listing.title),
         h("p", { class: "soft" }, t`Upload one or more files. Uploaded files are not visible through this link. The folder’s owner decides who else can see them.`),
       ),
     ),
-    h("div", { class: "field" }, h("label", { for: "who" }, t`Your name`), who),
+    h("div", { class: "field" }, h("label", { for: "who" }, t`Your name`), nameInput),
     area,
     card,
   ];
 }
 
 /** Creates the row and the upload function for one file. @param {File} file @param {string} path */
-function sending(file, path) {
+function createFileUpload(file, path) {
   const bar = h("progress", { max: file.size || 1, value: 0, "aria-label": t`Uploading ${file.name}` });
-  const figure = h("span", { class: "size" }, size(file.size));
+  const sizeLabel = h("span", { class: "size" }, size(file.size));
   const name = h("span", { class: "grow" }, h("strong", { class: "clip", dir: "auto" }, file.name), bar);
   const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Cancel ${file.name}` }, icon("close"));
-  const element = h("li", null, icon(iconOf({ entry_type: 2, content_type: file.type })), name, figure, stop);
+  const element = h("li", null, icon(iconOf({ entry_type: 2, content_type: file.type })), name, sizeLabel, stop);
   // This id makes retries idempotent. `randomUUID` is unavailable without TLS.
   const id = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-  const leaving = new AbortController();
+  const abortController = new AbortController();
   stop.onclick = () => {
-    leaving.abort();
+    abortController.abort();
     element.remove();
   };
-  const tell = (/** @type {number} */ sent) => {
+  const onProgress = (/** @type {number} */ sent) => {
     bar.value = sent;
-    figure.textContent = sent < file.size ? t`${size(sent)} of ${size(file.size)}` : size(file.size);
+    sizeLabel.textContent = sent < file.size ? t`${size(sent)} of ${size(file.size)}` : size(file.size);
   };
-  const end = (/** @type {string} */ refusal) => {
+  const finish = (/** @type {string} */ errorText) => {
     bar.remove();
-    const word = refusal || t`Uploaded`;
-    figure.replaceWith(h("span", { class: `state ${refusal ? "bad" : "good"}`, role: "status" }, icon(refusal ? "alert" : "check"), word));
-    if (!refusal) stop.remove();
+    const label = errorText || t`Uploaded`;
+    sizeLabel.replaceWith(h("span", { class: `state ${errorText ? "bad" : "good"}`, role: "status" }, icon(errorText ? "alert" : "check"), label));
+    if (!errorText) stop.remove();
   };
   const send = async () => {
-    for (const pause of [...PAUSES, 0]) {
-      if (leaving.signal.aborted) return;
-      const { status, error } = await put(HOME + encoded(path), file, id, leaving.signal, tell);
-      if (status === 201) return end("");
+    for (const pause of [...RETRY_DELAYS_S, 0]) {
+      if (abortController.signal.aborted) return;
+      const { status, error } = await putWithProgress(HOME + encoded(path), file, id, abortController.signal, onProgress);
+      if (status === 201) return finish("");
       // A retry may succeed if there was no response or the node is busy.
-      const isPassing = status === 0 || status === 429 || status === 503;
-      if (!isPassing || !pause) return end(error || t`Not uploaded: connection lost`);
-      figure.textContent = t`Retrying shortly`;
+      const isTransient = status === 0 || status === 429 || status === 503;
+      if (!isTransient || !pause) return finish(error || t`Not uploaded: connection lost`);
+      sizeLabel.textContent = t`Retrying shortly`;
       await new Promise((resolve) => setTimeout(resolve, pause * 1000));
     }
   };
@@ -129,17 +129,17 @@ function sending(file, path) {
 /**
  * Uploads a file with progress reporting, which `fetch` does not support.
  *
- * @param {string} url @param {File} file @param {string} id @param {AbortSignal} signal @param {(sent: number) => void} tell
+ * @param {string} url @param {File} file @param {string} id @param {AbortSignal} signal @param {(sent: number) => void} onProgress
  * @returns {Promise<{status: number, error: string}>}
  */
-function put(url, file, id, signal, tell) {
+function putWithProgress(url, file, id, signal, onProgress) {
   return new Promise((resolve) => {
     const request = new XMLHttpRequest();
     request.open("PUT", url);
     request.responseType = "json";
     request.setRequestHeader("Idempotency-Key", id);
     request.setRequestHeader("X-AeorSync-Mtime", String(file.lastModified));
-    request.upload.onprogress = (event) => tell(event.loaded);
+    request.upload.onprogress = (event) => onProgress(event.loaded);
     request.onloadend = () => resolve({ status: request.status, error: request.response?.error ?? "" });
     signal.addEventListener("abort", () => request.abort());
     request.send(file);
