@@ -9,12 +9,12 @@ import { call } from "../parts/api.js";
 /** The link's path, without a trailing slash. */
 export const HOME = location.pathname.split("/").slice(0, 3).join("/");
 
-const LIST = { Accept: "application/json" };
+const LISTING_HEADERS = { Accept: "application/json" };
 /** Entries requested per page after the first. */
-const PAGE = 10_000;
+const PAGE_SIZE = 10_000;
 
 /** Caches visited paths, so navigating back is instant. @type {Map<string, Shared>} */
-const known = new Map();
+const listingCache = new Map();
 
 /** Returns this page's path relative to the shared item. */
 export const below = () => location.pathname.slice(HOME.length).split("/").filter(Boolean).map(decodeURIComponent);
@@ -25,27 +25,27 @@ export const place = (names) => HOME + names.map((name) => `/${encodeURIComponen
 /**
  * Fetches the item at a path. A large folder has only its first entries; see `complete`.
  *
- * @param {string[]} names @param {Record<string, string>} [fields] @returns {Promise<Shared>}
+ * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<Shared>}
  */
-export async function shared(names, fields) {
+export async function shared(names, headers) {
   const url = place(names);
   /** @type {Shared} */
-  const shown = known.get(url) ?? (await call("GET", `${url}?after=`, { fields: { ...LIST, ...fields } }));
-  known.set(url, shown);
-  return shown;
+  const listing = listingCache.get(url) ?? (await call("GET", `${url}?after=`, { fields: { ...LISTING_HEADERS, ...headers } }));
+  listingCache.set(url, listing);
+  return listing;
 }
 
 /**
  * Fetches a folder's remaining entries, page by page.
- * @param {Shared} shown @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [grown] called after each page
+ * @param {Shared} listing @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [onPage] called after each page
  */
-export async function complete(shown, names, signal, grown) {
-  while (shown.next) {
+export async function complete(listing, names, signal, onPage) {
+  while (listing.next) {
     /** @type {Shared} */
-    const page = await call("GET", `${place(names)}?limit=${PAGE}&after=${encodeURIComponent(shown.next)}`, { fields: LIST, signal });
+    const page = await call("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { fields: LISTING_HEADERS, signal });
     signal.throwIfAborted();
-    Object.assign(shown, { items: shown.items.concat(page.items), next: page.next });
-    grown?.();
+    Object.assign(listing, { items: listing.items.concat(page.items), next: page.next });
+    onPage?.();
   }
 }
 
