@@ -10,38 +10,38 @@ import { below, shared } from "./link.js";
 import { looked } from "./looking.js";
 
 /** Milliseconds before the loading message appears. */
-const PATIENCE = 500;
+const LOADING_MESSAGE_DELAY_MS = 500;
 
-let leaving = new AbortController();
+let pageController = new AbortController();
 
-async function show() {
-  leaving.abort();
-  const { signal } = (leaving = new AbortController());
+async function showCurrentPath() {
+  pageController.abort();
+  const { signal } = (pageController = new AbortController());
   const names = below();
-  const waiting = setTimeout(() => signal.aborted || fill([h("p", { class: "soft", role: "status" }, t`Loading…`)]), PATIENCE);
+  const loadingTimer = setTimeout(() => signal.aborted || renderPage([h("p", { class: "soft", role: "status" }, t`Loading…`)]), LOADING_MESSAGE_DELAY_MS);
   try {
-    const shown = await shared(names);
+    const listing = await shared(names);
     if (signal.aborted) return;
-    document.title = visible(names.at(-1) ?? shown.title);
-    const content = shown.hand_in ? handIn(shown) : await looked(shown, names, signal);
-    if (!signal.aborted) fill(content, t`Available until ${dayOf(shown.expires_at)}`);
+    document.title = visible(names.at(-1) ?? listing.title);
+    const content = listing.hand_in ? handIn(listing) : await looked(listing, names, signal);
+    if (!signal.aborted) renderPage(content, t`Available until ${dayOf(listing.expires_at)}`);
   } catch (error) {
     if (isAbort(error)) return;
-    if (error instanceof Refusal && error.status === 401) fill([question()]);
-    else refuse(error instanceof Refusal ? error.status : 0);
+    if (error instanceof Refusal && error.status === 401) renderPage([passwordForm()]);
+    else showLinkError(error instanceof Refusal ? error.status : 0);
   } finally {
-    clearTimeout(waiting);
+    clearTimeout(loadingTimer);
   }
 }
 
 /** @param {import("../parts/dom.js").Child[]} content @param {string} [until] */
-function fill(content, until = "") {
-  const mark = h("img", { src: "/s/-/icon.svg", alt: "", width: 18, height: 18 });
-  refill(find("#main"), ...content, h("footer", null, mark, h("span", null, location.host), h("span", null, until)));
+function renderPage(content, until = "") {
+  const logo = h("img", { src: "/s/-/icon.svg", alt: "", width: 18, height: 18 });
+  refill(find("#main"), ...content, h("footer", null, logo, h("span", null, location.host), h("span", null, until)));
 }
 
 /** Explains why the link cannot be shown. @param {number} status */
-function refuse(status) {
+function showLinkError(status) {
   const [title, text] =
     status === 410
       ? [t`This link is no longer valid`, t`Ask the sender for a new link.`]
@@ -51,28 +51,28 @@ function refuse(status) {
           ? [t`This folder has too many items`, t`Ask the sender for a link to a subfolder.`]
           : [t`Something went wrong`, t`Try again in a moment.`];
   document.title = title;
-  fill([h("div", { class: "empty ended" }, icon("link"), h("h1", null, title), h("p", null, text))]);
+  renderPage([h("div", { class: "empty ended" }, icon("link"), h("h1", null, title), h("p", null, text))]);
 }
 
 /** Asks for the password. The node then remembers this browser for a day. */
-function question() {
+function passwordForm() {
   document.title = t`Shared files`;
-  const word = h("input", { id: "word", type: "password", autocomplete: "off", required: true, autofocus: true });
-  const refused = h("p", { class: "refused", role: "alert" });
+  const passwordInput = h("input", { id: "word", type: "password", autocomplete: "off", required: true, autofocus: true });
+  const errorMessage = h("p", { class: "refused", role: "alert" });
   const open = async (/** @type {Event} */ event) => {
     event.preventDefault();
-    const bytes = new TextEncoder().encode(`:${word.value}`);
+    const bytes = new TextEncoder().encode(`:${passwordInput.value}`);
     try {
       await shared(below(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
-      await show();
+      await showCurrentPath();
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
       const isWrong = error.status === 401;
-      refused.textContent = isWrong ? t`Incorrect password.` : error.message;
-      word.select();
+      errorMessage.textContent = isWrong ? t`Incorrect password.` : error.message;
+      passwordInput.select();
     }
   };
-  queueMicrotask(() => word.focus());
+  queueMicrotask(() => passwordInput.focus());
   return h(
     "form",
     { class: "card ended password", onsubmit: open },
@@ -80,8 +80,8 @@ function question() {
       "div",
       { class: "stack" },
       h("div", null, h("h1", null, t`Password required`), h("p", { class: "soft" }, t`Ask the sender of the link for the password.`)),
-      h("div", { class: "field" }, h("label", { for: "word" }, t`Password`), word),
-      refused,
+      h("div", { class: "field" }, h("label", { for: "word" }, t`Password`), passwordInput),
+      errorMessage,
       h("button", { class: "primary" }, t`Open`),
     ),
   );
@@ -92,11 +92,11 @@ document.addEventListener("click", (event) => {
   if (!(link instanceof HTMLAnchorElement) || event.button || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   history.pushState(null, "", link.href);
-  show().then(() => scrollTo(0, 0));
+  showCurrentPath().then(() => scrollTo(0, 0));
 });
-addEventListener("popstate", show);
+addEventListener("popstate", showCurrentPath);
 
 const state = document.body.dataset.state;
-if (state === "open") show();
-else if (state === "password") fill([question()]);
-else refuse({ ended: 410, nothing: 404 }[state ?? ""] ?? 0);
+if (state === "open") showCurrentPath();
+else if (state === "password") renderPage([passwordForm()]);
+else showLinkError({ ended: 410, nothing: 404 }[state ?? ""] ?? 0);
