@@ -14,39 +14,39 @@ import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
 export async function restoreAll({ id, name, created_at: at }) {
   const text = t`All files on all nodes will be restored as they were ${spoken(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
   if (!(await ask({ title: t`Restore “${snapshotName(name)}”?`, text, yes: t`Restore all files` }))) return;
-  const { changed, auto_snapshot: before, private: left } = await call("POST", "/versions/restore", { json: { id } });
-  const same = left?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
-  const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(left);
-  offerUndo(done, id, [["/", before]], left);
+  const { changed, auto_snapshot: before, private: skippedPrivate } = await call("POST", "/versions/restore", { json: { id } });
+  const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
+  const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(skippedPrivate);
+  offerUndo(done, id, [["/", before]], skippedPrivate);
 }
 
 /** @param {Snapshot} snapshot @param {string} path */
 export async function restorePath({ id }, path) {
-  const { changed, auto_snapshot: before, private: left } = await call("POST", `/versions/restore${encoded(path)}`, { json: { id } });
-  const back = changed > 1 ? t`Restored ${nameOf(path)} (${some(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
-  const done = (changed ? back : left?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(left);
-  offerUndo(done, id, [[path, before]], left);
+  const { changed, auto_snapshot: before, private: skippedPrivate } = await call("POST", `/versions/restore${encoded(path)}`, { json: { id } });
+  const restoredText = changed > 1 ? t`Restored ${nameOf(path)} (${some(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
+  const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(skippedPrivate);
+  offerUndo(done, id, [[path, before]], skippedPrivate);
 }
 
 /**
  * @param {string} text what was done @param {string} id of the snapshot that it came from
  * @param {[string, string | null][]} restored paths, and the snapshots that have them as they were; null where nothing changed
- * @param {string[]} [left] private folders, which stayed as they are
+ * @param {string[]} [skippedPrivate] private folders, which stayed as they are
  */
-export function offerUndo(text, id, restored, left = []) {
+export function offerUndo(text, id, restored, skippedPrivate = []) {
   const changed = /** @type {[string, string][]} */ (restored.filter(([, before]) => before));
-  if (changed.length) offer(text, import.meta.url, undo, id, changed, left);
+  if (changed.length) offer(text, import.meta.url, undoSnapshotRestore, id, changed, skippedPrivate);
   else note(text);
 }
 
 /**
  * Does not silently revert changes that others have made since.
  *
- * @param {string} id @param {[string, string][]} changed @param {string[]} left
+ * @param {string} id @param {[string, string][]} changed @param {string[]} skippedPrivate
  */
-export async function undo(id, changed, left) {
+export async function undoSnapshotRestore(id, changed, skippedPrivate) {
   const isIn = (/** @type {string} */ path, /** @type {string} */ top) => top === "/" || `${path}/`.startsWith(`${top}/`);
-  const isPrivate = (/** @type {string} */ path) => left.some((root) => path === root || isIn(path, storeOf(root)));
+  const isPrivate = (/** @type {string} */ path) => skippedPrivate.some((root) => path === root || isIn(path, storeOf(root)));
   for (let after = /** @type {string | null} */ (""); after !== null; ) {
     /** @type {{items: {path: string}[], next: string | null}} */
     const { items, next } = await get(`/versions/snapshots/${id}/changes?${new URLSearchParams({ after })}`);
