@@ -12,25 +12,25 @@ import { restoreAll, restorePath } from "./restoring.js";
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 /** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
 
-const MOST = 1000;
-const WORDS = /** @type {const} */ ([
+const MAX_CHANGES = 1000;
+const CHANGE_LABELS = /** @type {const} */ ([
   ["modified", t`modified`],
   ["deleted", t`deleted`],
   ["added", t`new`],
 ]);
 
-/** @param {HTMLElement} main @param {string} which its id or name @param {AbortSignal} signal */
-export async function showSince(main, which, signal) {
+/** @param {HTMLElement} main @param {string} idOrName its id or name @param {AbortSignal} signal */
+export async function showSince(main, idOrName, signal) {
   /** @type {{items: Snapshot[]}} */
   const { items } = await get("/versions/snapshots", signal);
-  const snapshot = items.find((item) => item.id === which || item.name === which);
+  const snapshot = items.find((item) => item.id === idOrName || item.name === idOrName);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
     return refill(main, empty("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
   }
   const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
-  const place = h("div");
-  const told = h("span", null, t`Loading changes…`);
+  const container = h("div");
+  const summaryLine = h("span", null, t`Loading changes…`);
   refill(
     main,
     heading(
@@ -44,48 +44,48 @@ export async function showSince(main, which, signal) {
           t`Restore all files`,
         ),
       ],
-      h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${date(snapshot.created_at)} · `, told),
+      h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${date(snapshot.created_at)} · `, summaryLine),
     ),
-    place,
+    container,
   );
   const draw = async () => {
     /** @type {{items: Change[], next: string | null}} */
-    const { items: all, next } = await get(`/versions/snapshots/${id}/changes?limit=${MOST}`, signal);
+    const { items: all, next } = await get(`/versions/snapshots/${id}/changes?limit=${MAX_CHANGES}`, signal);
     // Omit a folder if a change inside it is listed.
     const folders = new Set(all.map(({ path }) => folderOf(path)));
     const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
-    told.textContent = (next ? t`at least ` : "") + summary(changes);
-    refill(place, content(snapshot, changes, !!next));
+    summaryLine.textContent = (next ? t`at least ` : "") + describeChangeCounts(changes);
+    refill(container, changesView(snapshot, changes, !!next));
   };
-  const soon = gathered(500, () => draw().catch(problem));
-  listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && soon());
+  const scheduleRefresh = gathered(500, () => draw().catch(problem));
+  listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());
   await draw();
 }
 
 /** @param {Change[]} changes */
-function summary(changes) {
-  const parts = WORDS.flatMap(([type, word]) => {
+function describeChangeCounts(changes) {
+  const parts = CHANGE_LABELS.flatMap(([type, label]) => {
     const many = changes.filter((change) => change.change_type === type).length;
-    return many ? `${many} ${word}` : [];
+    return many ? `${many} ${label}` : [];
   });
   return list(parts) || t`no changes`;
 }
 
 /** @param {Snapshot} snapshot @param {Change[]} changes @param {boolean} hasMore */
-function content(snapshot, changes, hasMore) {
+function changesView(snapshot, changes, hasMore) {
   if (!changes.length) return [empty("check", t`No changes since this snapshot`, t`All files match the snapshot.`)];
   const old = changes.filter(({ change_type: type }) => type !== "added");
-  const fresh = changes.filter(({ change_type: type }) => type === "added");
+  const added = changes.filter(({ change_type: type }) => type === "added");
   return [
-    old.length > 0 && card(snapshot, t`Modified or deleted`, old, true),
-    fresh.length > 0 && card(snapshot, t`Added`, fresh, false),
+    old.length > 0 && changesSection(snapshot, t`Modified or deleted`, old, true),
+    added.length > 0 && changesSection(snapshot, t`Added`, added, false),
     hasMore &&
       h("p", { class: "soft" }, t`There are too many changes to list. Browse the snapshot to see the rest.`),
   ];
 }
 
-/** @param {Snapshot} snapshot @param {string} title @param {Change[]} changes @param {boolean} isOld whether it can come back */
-function card(snapshot, title, changes, isOld) {
+/** @param {Snapshot} snapshot @param {string} title @param {Change[]} changes @param {boolean} isRestorable whether it can come back */
+function changesSection(snapshot, title, changes, isRestorable) {
   let last = "/";
   const rows = changes.flatMap((change) => {
     const folder = folderOf(change.path);
@@ -95,16 +95,16 @@ function card(snapshot, title, changes, isOld) {
         "li",
         { class: "folder" },
         h("h3", { class: "clip grow" }, folder === "/" ? t`Top level` : folder),
-        isOld && folder !== "/" && back(snapshot, folder, t`Restore this folder`),
+        isRestorable && folder !== "/" && restoreButton(snapshot, folder, t`Restore this folder`),
       );
     last = folder;
-    return [head, row(snapshot, change)];
+    return [head, changeRow(snapshot, change)];
   });
   return section(title, [], h("ul", { class: "lines since" }, rows));
 }
 
 /** @param {Snapshot} snapshot @param {string} path @param {string} label */
-const back = (snapshot, path, label) =>
+const restoreButton = (snapshot, path, label) =>
   h(
     "button",
     {
@@ -116,7 +116,7 @@ const back = (snapshot, path, label) =>
   );
 
 /** @param {Snapshot} snapshot @param {Change} change */
-function row(snapshot, { path, entry_type, content_type, change_type: type }) {
+function changeRow(snapshot, { path, entry_type, content_type, change_type: type }) {
   const name = nameOf(path);
   const folder = `#/files${encoded(folderOf(path))}`;
   const href = type === "deleted" ? `${folder}?at=${snapshot.id}` : `${folder}?show=${encodeURIComponent(name)}`;
@@ -127,6 +127,6 @@ function row(snapshot, { path, entry_type, content_type, change_type: type }) {
     h("a", { class: "grow", href }, h("strong", { class: "clip" }, name)),
     type !== "added" &&
       h("span", { class: type === "deleted" ? "tag bad" : "tag" }, type === "deleted" ? t`deleted` : t`modified`),
-    type !== "added" && back(snapshot, path, t`Restore`),
+    type !== "added" && restoreButton(snapshot, path, t`Restore`),
   );
 }
