@@ -7,17 +7,17 @@ import { t } from "../parts/texts.js";
 import { count, list, long, size, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
-/** @typedef {{text: string, href?: string, label?: string}} Reason */
+/** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
 
-const MAX_NAMED = 5;
+const MAX_NAMED_FILES = 5;
 
 /** @param {Stats} stats @param {Task[]} tasks */
 export function health(stats, tasks) {
   const { identity, counts, sizes, memory } = stats;
-  const reasons = reasonsOf(stats, tasks);
+  const reasons = healthWarnings(stats, tasks);
   const isFull = stats.health.status !== "healthy";
-  const own = sizes.chunk_bytes + sizes.metadata_bytes;
-  const fact = (/** @type {string} */ name, /** @type {string} */ value) =>
+  const nodeBytes = sizes.chunk_bytes + sizes.metadata_bytes;
+  const statistic = (/** @type {string} */ name, /** @type {string} */ value) =>
     h("div", null, h("dt", null, name), h("dd", null, value));
   return h(
     "section",
@@ -31,38 +31,38 @@ export function health(stats, tasks) {
     reasons.map(({ text, href, label }) =>
       h("p", { class: "hint" }, icon("alert"), h("span", null, text), href && h("a", { class: "button", href }, label)),
     ),
-    room(own, sizes.disk_total, sizes.disk_free),
+    diskUsageBar(nodeBytes, sizes.disk_total, sizes.disk_free),
     h(
       "dl",
       { class: "facts" },
-      fact(t`Files and folders`, count(counts.entries - counts.system_entries)),
-      fact(t`Snapshots`, count(counts.snapshots)),
-      fact(t`Memory`, size(memory.resident_bytes)),
-      fact(t`Uptime`, long(identity.uptime_ms)),
-      fact(t`Version`, identity.version),
+      statistic(t`Files and folders`, count(counts.entries - counts.system_entries)),
+      statistic(t`Snapshots`, count(counts.snapshots)),
+      statistic(t`Memory`, size(memory.resident_bytes)),
+      statistic(t`Uptime`, long(identity.uptime_ms)),
+      statistic(t`Version`, identity.version),
     ),
   );
 }
 
-/** @param {Stats} stats @param {Task[]} tasks @returns {Reason[]} */
-function reasonsOf({ sizes, health: { status, unhealthy_peers: away, laggy_peers: late } }, tasks) {
-  /** @type {Reason[]} */
+/** @param {Stats} stats @param {Task[]} tasks @returns {HealthWarning[]} */
+function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPeers, laggy_peers: laggingPeers } }, tasks) {
+  /** @type {HealthWarning[]} */
   const reasons = [];
   const left = t`${size(sizes.disk_free)} of disk space left.`;
   if (status === "unhealthy")
     reasons.push({ text: t`${left} New files will soon be rejected. Free up space below, or move to a larger disk.` });
   if (status === "degraded") reasons.push({ text: t`${left} Free up space below before the disk is full.` });
   const cluster = { href: "#/cluster", label: t`View details` };
-  if (away) reasons.push({ text: t`This node cannot currently pull from ${some(away, "node")}.`, ...cluster });
-  if (late) reasons.push({ text: t`Changes from ${some(late, "node")} are delayed.`, ...cluster });
+  if (unhealthyPeers) reasons.push({ text: t`This node cannot currently pull from ${some(unhealthyPeers, "node")}.`, ...cluster });
+  if (laggingPeers) reasons.push({ text: t`Changes from ${some(laggingPeers, "node")} are delayed.`, ...cluster });
   const check = tasks.find((task) => task.task_type === "verify" && task.result);
   const lost = Number(check?.result?.damaged_chunks ?? 0) - Number(check?.result?.recovered_chunks ?? 0);
   const files = /** @type {string[]} */ (check?.result?.unreadable_files ?? []);
   const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
   if (lost) {
     const damaged = t`${some(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
-    const shown = files.slice(0, MAX_NAMED).map(visible);
-    const more = files.length > MAX_NAMED ? [t`${count(files.length - MAX_NAMED)} more`] : [];
+    const shown = files.slice(0, MAX_NAMED_FILES).map(visible);
+    const more = files.length > MAX_NAMED_FILES ? [t`${count(files.length - MAX_NAMED_FILES)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";
     reasons.push({ text: [damaged, unreadable, verify].filter(Boolean).join(" ") });
   }
@@ -71,9 +71,9 @@ function reasonsOf({ sizes, health: { status, unhealthy_peers: away, laggy_peers
   return reasons;
 }
 
-/** @param {number} own @param {number} total @param {number} free */
-function room(own, total, free) {
-  const others = Math.max(0, total - free - own);
+/** @param {number} nodeBytes @param {number} total @param {number} free */
+function diskUsageBar(nodeBytes, total, free) {
+  const others = Math.max(0, total - free - nodeBytes);
   const share = (/** @type {string} */ kind, /** @type {number} */ bytes) => {
     const part = h("i", { class: kind });
     part.style.flexGrow = String(bytes / total);
@@ -87,14 +87,14 @@ function room(own, total, free) {
     h(
       "div",
       { class: "room-bar", "aria-hidden": "true" },
-      share("own", own),
+      share("own", nodeBytes),
       share("others", others),
       share("free", free),
     ),
     h(
       "ul",
       { "aria-label": t`${size(total)} disk` },
-      legend("own", t`Node data`, own),
+      legend("own", t`Node data`, nodeBytes),
       legend("others", t`Other data`, others),
       legend("free", t`Free`, free),
     ),
