@@ -9,7 +9,7 @@ import { jobName, outcome } from "./jobs.js";
 
 /** @typedef {import("../shapes.js").Task} Task */
 
-const STATES = /** @type {Record<string, [import("../parts/nodes.js").Tone, string]>} */ ({
+const STATUS_BADGES = /** @type {Record<string, [import("../parts/nodes.js").Tone, string]>} */ ({
   pending: ["waiting", t`Queued`],
   running: ["waiting", t`Running`],
   completed: ["good", t`Done`],
@@ -17,35 +17,35 @@ const STATES = /** @type {Record<string, [import("../parts/nodes.js").Tone, stri
   cancelled: ["off", t`Stopped`],
   interrupted: ["off", t`Interrupted`],
 });
-const SHOWN = 6;
+const MAX_SHOWN_TASKS = 6;
 
 /** @param {Task[]} items */
 export function taskTable(items) {
   if (!items.length)
     return h("p", { class: "soft" }, t`No tasks yet. The first scheduled task will run within an hour.`);
-  const open = items.filter(isOpen);
-  const shown = [...open, ...items.filter((task) => !isOpen(task)).slice(0, Math.max(0, SHOWN - open.length))];
-  return table([t`Task`, t`When`, t`Result`, ""], shown.map(row), t`Tasks`);
+  const activeTasks = items.filter(isOpen);
+  const shown = [...activeTasks, ...items.filter((task) => !isOpen(task)).slice(0, Math.max(0, MAX_SHOWN_TASKS - activeTasks.length))];
+  return table([t`Task`, t`When`, t`Result`, ""], shown.map(taskRow), t`Tasks`);
 }
 
 /** @param {Task} task */
 export const isOpen = ({ status }) => status === "pending" || status === "running";
 
 /** @param {Task} task */
-function row(task) {
+function taskRow(task) {
   const name = jobName(task.task_type);
   const stop = () => call("DELETE", `/system/tasks/${task.id}`);
   const isRunning = task.status === "running";
-  const told = isRunning
+  const detail = isRunning
     ? [task.checkpoint, task.eta_ms && t`${long(task.eta_ms)} left`].filter(Boolean).join(", ")
     : (task.error ?? outcome(task.result));
   return [
     [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
     moment(task.completed_at ?? task.started_at ?? task.created_at),
     [
-      state(...(STATES[task.status] ?? ["off", task.status])),
+      state(...(STATUS_BADGES[task.status] ?? ["off", task.status])),
       isRunning && bar(t`Progress of ${name}`, task.progress ?? null),
-      told && h("small", null, told),
+      detail && h("small", null, detail),
     ],
     isOpen(task) &&
       h(
