@@ -11,57 +11,57 @@ const IV = Int32Array.of(
   0x5be0cd19,
 );
 const [START, END, PARENT, ROOT] = [1, 2, 4, 8];
-const [BLOCK, PIECE] = [64, 1024];
+const [BLOCK_BYTES, LEAF_BYTES] = [64, 1024];
 const ROUNDS = 7;
 
 /** The message word permutation applied between rounds. */
-const PERMUTED = [2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8];
-const ORDER = new Uint8Array(ROUNDS * 16);
-for (let at = 0; at < ORDER.length; at += 1) ORDER[at] = at < 16 ? at : ORDER[at - 16 - (at % 16) + PERMUTED[at % 16]];
+const MESSAGE_PERMUTATION = [2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8];
+const MESSAGE_SCHEDULE = new Uint8Array(ROUNDS * 16);
+for (let at = 0; at < MESSAGE_SCHEDULE.length; at += 1) MESSAGE_SCHEDULE[at] = at < 16 ? at : MESSAGE_SCHEDULE[at - 16 - (at % 16) + MESSAGE_PERMUTATION[at % 16]];
 
 /** Allocates a zero-padded buffer of whole blocks. @param {number} size */
-export const room = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK) * BLOCK);
+export const room = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK_BYTES) * BLOCK_BYTES);
 
 /** @param {Uint8Array} bytes as `room` makes them @param {number} size @returns {Uint8Array} 32 bytes */
 export function blake3(bytes, size) {
   const words = new Int32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
-  const pieces = Math.ceil(size / PIECE) || 1;
+  const pieces = Math.ceil(size / LEAF_BYTES) || 1;
   /** @type {Int32Array[]} the hashes of whole subtrees, from the largest to the smallest */
   const trees = [];
   for (let n = 0; n < pieces; n += 1) {
-    let hash = leaf(words, n, Math.min(PIECE, size - n * PIECE), pieces === 1 ? ROOT : 0);
+    let hash = hashLeaf(words, n, Math.min(LEAF_BYTES, size - n * LEAF_BYTES), pieces === 1 ? ROOT : 0);
     const isLast = n + 1 === pieces;
     for (let done = n + 1; isLast ? trees.length : done % 2 === 0; done /= 2)
-      hash = joined(/** @type {Int32Array} */ (trees.pop()), hash, isLast && !trees.length ? ROOT : 0);
+      hash = hashParent(/** @type {Int32Array} */ (trees.pop()), hash, isLast && !trees.length ? ROOT : 0);
     trees.push(hash);
   }
   return new Uint8Array(trees[0].buffer);
 }
 
 /** @param {Int32Array} words @param {number} n @param {number} size @param {number} root */
-function leaf(words, n, size, root) {
+function hashLeaf(words, n, size, root) {
   const hash = IV.slice();
-  for (let at = 0; at === 0 || at < size; at += BLOCK) {
-    const isLast = at + BLOCK >= size;
+  for (let at = 0; at === 0 || at < size; at += BLOCK_BYTES) {
+    const isLast = at + BLOCK_BYTES >= size;
     const flags = (at ? 0 : START) | (isLast ? END | root : 0);
-    compress(hash, words, (n * PIECE + at) / 4, n, Math.min(BLOCK, size - at), flags);
+    compress(hash, words, (n * LEAF_BYTES + at) / 4, n, Math.min(BLOCK_BYTES, size - at), flags);
   }
   return hash;
 }
 
-const both = new Int32Array(16);
+const parentBlock = new Int32Array(16);
 
 /** @param {Int32Array} left @param {Int32Array} right @param {number} root */
-function joined(left, right, root) {
+function hashParent(left, right, root) {
   const hash = IV.slice();
-  both.set(left);
-  both.set(right, 8);
-  compress(hash, both, 0, 0, BLOCK, PARENT | root);
+  parentBlock.set(left);
+  parentBlock.set(right, 8);
+  compress(hash, parentBlock, 0, 0, BLOCK_BYTES, PARENT | root);
   return hash;
 }
 
-/** @param {number} word @param {number} by */
-const turn = (word, by) => (word >>> by) | (word << (32 - by));
+/** @param {number} label @param {number} by */
+const rotateRight = (label, by) => (label >>> by) | (label << (32 - by));
 
 /**
  * Compresses one block. This is the hot path, so it is unrolled and uses variables instead of an array.
@@ -75,39 +75,39 @@ function compress(hash, words, at, counter, size, flags) {
   let b0 = hash[4], b1 = hash[5], b2 = hash[6], b3 = hash[7];
   let c0 = IV[0], c1 = IV[1], c2 = IV[2], c3 = IV[3];
   let d0 = counter, d1 = 0, d2 = size, d3 = flags;
-  for (let next = 0; next < ORDER.length; next += 8) {
-    a0 = (a0 + b0 + words[at + ORDER[next + 0]]) | 0;
-    d0 = turn(d0 ^ a0, 16);
+  for (let next = 0; next < MESSAGE_SCHEDULE.length; next += 8) {
+    a0 = (a0 + b0 + words[at + MESSAGE_SCHEDULE[next + 0]]) | 0;
+    d0 = rotateRight(d0 ^ a0, 16);
     c0 = (c0 + d0) | 0;
-    b0 = turn(b0 ^ c0, 12);
-    a0 = (a0 + b0 + words[at + ORDER[next + 1]]) | 0;
-    d0 = turn(d0 ^ a0, 8);
+    b0 = rotateRight(b0 ^ c0, 12);
+    a0 = (a0 + b0 + words[at + MESSAGE_SCHEDULE[next + 1]]) | 0;
+    d0 = rotateRight(d0 ^ a0, 8);
     c0 = (c0 + d0) | 0;
-    b0 = turn(b0 ^ c0, 7);
-    a1 = (a1 + b1 + words[at + ORDER[next + 2]]) | 0;
-    d1 = turn(d1 ^ a1, 16);
+    b0 = rotateRight(b0 ^ c0, 7);
+    a1 = (a1 + b1 + words[at + MESSAGE_SCHEDULE[next + 2]]) | 0;
+    d1 = rotateRight(d1 ^ a1, 16);
     c1 = (c1 + d1) | 0;
-    b1 = turn(b1 ^ c1, 12);
-    a1 = (a1 + b1 + words[at + ORDER[next + 3]]) | 0;
-    d1 = turn(d1 ^ a1, 8);
+    b1 = rotateRight(b1 ^ c1, 12);
+    a1 = (a1 + b1 + words[at + MESSAGE_SCHEDULE[next + 3]]) | 0;
+    d1 = rotateRight(d1 ^ a1, 8);
     c1 = (c1 + d1) | 0;
-    b1 = turn(b1 ^ c1, 7);
-    a2 = (a2 + b2 + words[at + ORDER[next + 4]]) | 0;
-    d2 = turn(d2 ^ a2, 16);
+    b1 = rotateRight(b1 ^ c1, 7);
+    a2 = (a2 + b2 + words[at + MESSAGE_SCHEDULE[next + 4]]) | 0;
+    d2 = rotateRight(d2 ^ a2, 16);
     c2 = (c2 + d2) | 0;
-    b2 = turn(b2 ^ c2, 12);
-    a2 = (a2 + b2 + words[at + ORDER[next + 5]]) | 0;
-    d2 = turn(d2 ^ a2, 8);
+    b2 = rotateRight(b2 ^ c2, 12);
+    a2 = (a2 + b2 + words[at + MESSAGE_SCHEDULE[next + 5]]) | 0;
+    d2 = rotateRight(d2 ^ a2, 8);
     c2 = (c2 + d2) | 0;
-    b2 = turn(b2 ^ c2, 7);
-    a3 = (a3 + b3 + words[at + ORDER[next + 6]]) | 0;
-    d3 = turn(d3 ^ a3, 16);
+    b2 = rotateRight(b2 ^ c2, 7);
+    a3 = (a3 + b3 + words[at + MESSAGE_SCHEDULE[next + 6]]) | 0;
+    d3 = rotateRight(d3 ^ a3, 16);
     c3 = (c3 + d3) | 0;
-    b3 = turn(b3 ^ c3, 12);
-    a3 = (a3 + b3 + words[at + ORDER[next + 7]]) | 0;
-    d3 = turn(d3 ^ a3, 8);
+    b3 = rotateRight(b3 ^ c3, 12);
+    a3 = (a3 + b3 + words[at + MESSAGE_SCHEDULE[next + 7]]) | 0;
+    d3 = rotateRight(d3 ^ a3, 8);
     c3 = (c3 + d3) | 0;
-    b3 = turn(b3 ^ c3, 7);
+    b3 = rotateRight(b3 ^ c3, 7);
     // A round mixes columns, then diagonals. Rotating the rows by one, two and three turns diagonals into columns.
     const b = b0, c = c0, d = d0, cc = c1;
     if (next % 16) (b0 = b3), (b3 = b2), (b2 = b1), (b1 = b), (d0 = d1), (d1 = d2), (d2 = d3), (d3 = d);
