@@ -2,14 +2,14 @@
 import { blake3, room } from "./blake3.js";
 import { LARGEST, cut } from "./cutting.js";
 
-const PREFIX = new TextEncoder().encode("chunk:");
-const buffer = room(PREFIX.length + LARGEST);
-buffer.set(PREFIX);
+const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
+const buffer = room(CHUNK_ID_PREFIX.length + LARGEST);
+buffer.set(CHUNK_ID_PREFIX);
 
 /** @param {Uint8Array} bytes */
-function named(bytes) {
-  buffer.set(bytes, PREFIX.length);
-  const size = PREFIX.length + bytes.length;
+function computeChunkId(bytes) {
+  buffer.set(bytes, CHUNK_ID_PREFIX.length);
+  const size = CHUNK_ID_PREFIX.length + bytes.length;
   const end = Math.ceil(size / 64) * 64;
   buffer.fill(0, size, end);
   return blake3(buffer.subarray(0, end), size);
@@ -18,26 +18,26 @@ function named(bytes) {
 /**
  * Returns the next chunks of a file: their concatenated ids and end offsets.
  *
- * @param {Blob} file @param {number} start where a chunk begins @param {number} most bytes to read
+ * @param {Blob} file @param {number} start where a chunk begins @param {number} maxBytes bytes to read
  */
-async function chunks(file, start, most) {
-  const bytes = new Uint8Array(await file.slice(start, start + Math.max(most, LARGEST)).arrayBuffer());
+async function readChunks(file, start, maxBytes) {
+  const bytes = new Uint8Array(await file.slice(start, start + Math.max(maxBytes, LARGEST)).arrayBuffer());
   if (!bytes.length) throw new Error("the file became shorter");
   const isEnd = start + bytes.length >= file.size;
   const ids = [];
   const ends = [];
   for (let at = 0; at < bytes.length && (isEnd || bytes.length - at >= LARGEST);) {
     const end = cut(bytes, at, bytes.length);
-    ids.push(...named(bytes.subarray(at, end)));
+    ids.push(...computeChunkId(bytes.subarray(at, end)));
     ends.push(start + end);
     at = end;
   }
   return { ids: Uint8Array.from(ids), ends };
 }
 
-addEventListener("message", async ({ data: { number, file, start, most } }) => {
+addEventListener("message", async ({ data: { number, file, start, most: maxBytes } }) => {
   try {
-    postMessage({ number, ...(await chunks(file, start, most)) });
+    postMessage({ number, ...(await readChunks(file, start, maxBytes)) });
   } catch {
     postMessage({ number, isGone: true });
   }
