@@ -5,38 +5,38 @@ import { t } from "../../parts/texts.js";
 export const SMALL = 1024 * 1024;
 
 /** @typedef {{ids: Uint8Array, ends: number[]}} Chunks */
-/** @typedef {(file: File, from: number, most: number) => Promise<Chunks>} Cut */
+/** @typedef {(file: File, from: number, maxBytes: number) => Promise<Chunks>} Chunker */
 
-/** Creates a worker that starts on first use, and restarts if it failed to load. @returns {Cut} */
-function worker() {
+/** Creates a worker that starts on first use, and restarts if it failed to load. @returns {Chunker} */
+function createChunker() {
   /** @type {Map<number, {resolve: (found: Chunks) => void, reject: (error: Error) => void}>} */
-  const asked = new Map();
+  const pendingRequests = new Map();
   /** @type {Worker | null} */
   let running = null;
-  let last = 0;
+  let lastRequestId = 0;
   const start = () => {
-    const begun = new Worker(new URL("chunks.worker.js", import.meta.url), { type: "module" });
-    begun.onmessage = ({ data }) => {
-      const waiting = asked.get(data.number);
-      asked.delete(data.number);
-      if (data.isGone) waiting?.reject(new Error(t`The file cannot be read on this device, or it was modified or removed.`));
-      else waiting?.resolve(data);
+    const worker = new Worker(new URL("chunks.worker.js", import.meta.url), { type: "module" });
+    worker.onmessage = ({ data }) => {
+      const request = pendingRequests.get(data.number);
+      pendingRequests.delete(data.number);
+      if (data.isGone) request?.reject(new Error(t`The file cannot be read on this device, or it was modified or removed.`));
+      else request?.resolve(data);
     };
-    begun.onerror = () => {
+    worker.onerror = () => {
       running = null;
-      for (const { reject } of asked.values()) reject(new Error(t`The connection was lost.`));
-      asked.clear();
+      for (const { reject } of pendingRequests.values()) reject(new Error(t`The connection was lost.`));
+      pendingRequests.clear();
     };
-    return begun;
+    return worker;
   };
-  return (file, from, most) =>
+  return (file, from, maxBytes) =>
     new Promise((resolve, reject) => {
-      asked.set((last += 1), { resolve, reject });
-      (running ??= start()).postMessage({ number: last, file, start: from, most });
+      pendingRequests.set((lastRequestId += 1), { resolve, reject });
+      (running ??= start()).postMessage({ number: lastRequestId, file, start: from, most: maxBytes });
     });
 }
 
-const [small, large] = [worker(), worker()];
+const [smallFileChunker, largeFileChunker] = [createChunker(), createChunker()];
 
-/** Returns the chunks from an offset, up to a byte limit but at least one. @type {Cut} */
-export const chunksOf = (file, from, most) => (file.size < SMALL ? small : large)(file, from, most);
+/** Returns the chunks from an offset, up to a byte limit but at least one. @type {Chunker} */
+export const chunksOf = (file, from, maxBytes) => (file.size < SMALL ? smallFileChunker : largeFileChunker)(file, from, maxBytes);
