@@ -4,7 +4,7 @@
  */
 
 export const LARGEST = 262_144;
-const [SMALLEST, USUAL] = [65_536, 131_072];
+const [MIN_CHUNK_BYTES, AVERAGE_CHUNK_BYTES] = [65_536, 131_072];
 
 /** For each byte value, bytes 3 to 8 of the MD5 of that value repeated 64 times. Only these affect boundaries. */
 const GEAR = `
@@ -41,13 +41,13 @@ const GEAR = `
   eb858f32625f fb9edfafbdff 0d868490b2a4 66b3268609f6 35a0fe46173e 7de93e824f11 8b115ea4cca8 9274558faebb
   6e22e08a03b3 5fdba3698dd0 659328503a5c b31e6fd5d780 4221d3614413 d0d86bf1a22c 30d3f16c5ddb 2b2a451504e1
 `;
-const HIGH = new Int32Array(256);
-const LOW = new Int32Array(256);
+const GEAR_HIGH = new Int32Array(256);
+const GEAR_LOW = new Int32Array(256);
 GEAR.trim()
   .split(/\s+/)
   .forEach((digits, byte) => {
-    HIGH[byte] = parseInt(digits.slice(0, 6), 16);
-    LOW[byte] = parseInt(digits.slice(6), 16);
+    GEAR_HIGH[byte] = parseInt(digits.slice(0, 6), 16);
+    GEAR_LOW[byte] = parseInt(digits.slice(6), 16);
   });
 
 /** The bits that must be zero at a chunk boundary. More bits are required while the chunk is small. */
@@ -60,16 +60,16 @@ const [MASK_SMALL, MASK_LARGE, MASK_LOW] = [0xd90707, 0xd90303, 0x537000];
  */
 export function cut(bytes, start, end) {
   const size = Math.min(end - start, LARGEST);
-  if (size <= SMALLEST) return start + size;
+  if (size <= MIN_CHUNK_BYTES) return start + size;
   // The hash has 48 bits, in two halves.
   let [high, low] = [0, 0];
   const last = start + size - (size % 2);
-  const usual = Math.min(start + USUAL, last);
-  for (let at = start + SMALLEST; at < last; at += 1) {
-    low = 2 * low + LOW[bytes[at]];
-    high = (2 * high + HIGH[bytes[at]] + (low >>> 24)) & 0xffffff;
+  const averageEnd = Math.min(start + AVERAGE_CHUNK_BYTES, last);
+  for (let at = start + MIN_CHUNK_BYTES; at < last; at += 1) {
+    low = 2 * low + GEAR_LOW[bytes[at]];
+    high = (2 * high + GEAR_HIGH[bytes[at]] + (low >>> 24)) & 0xffffff;
     low &= 0xffffff;
-    if (!(high & (at < usual ? MASK_SMALL : MASK_LARGE)) && !(low & MASK_LOW)) return at;
+    if (!(high & (at < averageEnd ? MASK_SMALL : MASK_LARGE)) && !(low & MASK_LOW)) return at;
   }
   return start + size;
 }
