@@ -27,186 +27,186 @@ import { deliver } from "./sending.js";
  * @property {string} problem
  * @property {string[]} conflicts paths that somebody else wrote meanwhile
  * @property {import("./replaced.js").Replaced[]} replaced
- * @property {AbortController} stopping
+ * @property {AbortController} abortController
  */
 
-const AT_ONCE = 3;
+const MAX_CONCURRENT_BATCHES = 3;
 /** An upload with more files than this is shown by batch instead of by file. */
-const FEW = 12;
-const PARCEL = { files: 200, bytes: 4 * SMALL };
-const PAUSES = { first: 500, longest: 8000 };
-const PASSING = new Set([0, 429, 502, 503, 504]);
+const MAX_UNBATCHED_FILES = 12;
+const BATCH_LIMITS = { files: 200, bytes: 4 * SMALL };
+const RETRY_DELAYS_MS = { first: 500, longest: 8000 };
+const TRANSIENT_STATUSES = new Set([0, 429, 502, 503, 504]);
 
 export class Queue {
   /** @type {Parcel[]} */
   parcels = [];
   /** The reason uploads are stalled, if any. */
   trouble = "";
-  #under = 0;
+  #activeCount = 0;
   /** Aborts active requests when the user pauses. @type {AbortController | null} null while paused */
-  #going = new AbortController();
+  #pauseController = new AbortController();
   /** @type {(() => void)[]} */
-  #resumed = [];
+  #resumeCallbacks = [];
 
-  /** @param {() => void} changed */
-  constructor(changed) {
-    this.changed = changed;
+  /** @param {() => void} onChanged */
+  constructor(onChanged) {
+    this.onChanged = onChanged;
   }
 
   get isPaused() {
-    return !this.#going;
+    return !this.#pauseController;
   }
 
   /** @param {Upload} upload @param {Planned[]} files @param {string[]} folders */
   add(upload, files, folders) {
-    const wraps = files.length > FEW;
+    const usesBatches = files.length > MAX_UNBATCHED_FILES;
     /** @type {Parcel | null} */
-    let open = folders.length ? this.#parcel(upload, [], folders) : null;
+    let open = folders.length ? this.#createBatch(upload, [], folders) : null;
     for (const one of files) {
       const { size } = one.file;
-      const fits = open && open.size + size <= PARCEL.bytes && open.files.length < PARCEL.files;
-      if (open && (fits || !open.files.length) && wraps && size < SMALL) {
+      const fits = open && open.size + size <= BATCH_LIMITS.bytes && open.files.length < BATCH_LIMITS.files;
+      if (open && (fits || !open.files.length) && usesBatches && size < SMALL) {
         open.files.push(one);
         open.size += size;
       } else {
-        const parcel = this.#parcel(upload, [one], []);
-        if (size < SMALL) open = parcel;
+        const batch = this.#createBatch(upload, [one], []);
+        if (size < SMALL) open = batch;
       }
     }
-    this.changed();
-    for (let n = this.#under; n <= AT_ONCE; n += 1) this.#next();
+    this.onChanged();
+    for (let n = this.#activeCount; n <= MAX_CONCURRENT_BATCHES; n += 1) this.#startNextBatch();
   }
 
   /** @param {Upload} upload @param {Planned[]} files @param {string[]} folders */
-  #parcel(upload, files, folders) {
+  #createBatch(upload, files, folders) {
     const size = files.reduce((sum, { file }) => sum + file.size, 0);
-    const stopping = new AbortController();
+    const abortController = new AbortController();
     /** @type {Parcel} */
-    const parcel = {
-      ...{ upload, files, folders, size, sent: 0, stopping },
+    const batch = {
+      ...{ upload, files, folders, size, sent: 0, abortController },
       ...{ state: "waits", problem: "", conflicts: [], replaced: [] },
     };
-    this.parcels.push(parcel);
-    return parcel;
+    this.parcels.push(batch);
+    return batch;
   }
 
-  async #next() {
+  async #startNextBatch() {
     // One extra small batch may start while only large ones are active.
-    const isSmall = (/** @type {Parcel} */ { size }) => size <= PARCEL.bytes;
-    const isFull = this.#under >= AT_ONCE;
+    const isSmall = (/** @type {Parcel} */ { size }) => size <= BATCH_LIMITS.bytes;
+    const isFull = this.#activeCount >= MAX_CONCURRENT_BATCHES;
     if (isFull && this.parcels.some((one) => one.state === "goes" && isSmall(one))) return;
-    const parcel = this.parcels.find((one) => one.state === "waits" && (!isFull || isSmall(one)));
-    if (!parcel) return;
-    this.#under += 1;
-    parcel.state = "goes";
-    await this.#carry(parcel);
-    this.#under -= 1;
-    this.changed();
+    const batch = this.parcels.find((one) => one.state === "waits" && (!isFull || isSmall(one)));
+    if (!batch) return;
+    this.#activeCount += 1;
+    batch.state = "goes";
+    await this.#sendBatch(batch);
+    this.#activeCount -= 1;
+    this.onChanged();
     // Fill the freed slot and the extra slot for a small batch.
-    this.#next();
-    this.#next();
+    this.#startNextBatch();
+    this.#startNextBatch();
   }
 
-  /** @param {Parcel} parcel */
-  async #carry(parcel) {
-    const { signal } = parcel.stopping;
+  /** @param {Parcel} batch */
+  async #sendBatch(batch) {
+    const { signal } = batch.abortController;
     const sent = (/** @type {number} */ bytes) => {
-      parcel.sent += bytes;
-      this.changed();
+      batch.sent += bytes;
+      this.onChanged();
     };
     try {
-      const answer = await deliver(parcel.files, parcel.folders, {
+      const response = await deliver(batch.files, batch.folders, {
         signal,
         sent,
-        insist: (work) => this.#insist(signal, work),
+        insist: (work) => this.#retryUntilDone(signal, work),
       });
-      parcel.conflicts = answer.files.filter((file) => file.conflict).map((file) => file.path);
-      parcel.replaced = answer.files.flatMap(({ path, version, conflict }, at) => {
-        const { hash } = parcel.files[at];
+      batch.conflicts = response.files.filter((file) => file.conflict).map((file) => file.path);
+      batch.replaced = response.files.flatMap(({ path, version, conflict }, at) => {
+        const { hash } = batch.files[at];
         return hash && !conflict ? [{ path, version, hash }] : [];
       });
-      parcel.state = "done";
-      this.#settle(parcel);
+      batch.state = "done";
+      this.#subtractFromRemaining(batch);
     } catch (error) {
       if (signal.aborted) return;
       // A rejected file must not block the rest of its batch. Chunks already sent remain on the node.
-      if (parcel.files.length + parcel.folders.length > 1) return this.#unwrap(parcel);
-      parcel.state = "failed";
-      parcel.problem = String(/** @type {Error} */ (forbidden(error)).message);
+      if (batch.files.length + batch.folders.length > 1) return this.#splitBatch(batch);
+      batch.state = "failed";
+      batch.problem = String(/** @type {Error} */ (forbidden(error)).message);
     }
   }
 
-  /** @param {Parcel} parcel */
-  #unwrap(parcel) {
-    for (const folder of parcel.folders) this.#parcel(parcel.upload, [], [folder]);
-    for (const one of parcel.files) this.#parcel(parcel.upload, [one], []);
-    this.parcels = this.parcels.filter((other) => other !== parcel);
+  /** @param {Parcel} batch */
+  #splitBatch(batch) {
+    for (const folder of batch.folders) this.#createBatch(batch.upload, [], [folder]);
+    for (const one of batch.files) this.#createBatch(batch.upload, [one], []);
+    this.parcels = this.parcels.filter((other) => other !== batch);
   }
 
-  /** @param {Parcel} parcel */
-  #settle(parcel) {
-    parcel.upload.left -= parcel.files.length;
-    parcel.upload.bytes -= parcel.size;
+  /** @param {Parcel} batch */
+  #subtractFromRemaining(batch) {
+    batch.upload.left -= batch.files.length;
+    batch.upload.bytes -= batch.size;
   }
 
   /**
    * Retries an operation until it succeeds or is rejected. Waits while uploads are paused.
    *
    * @template T
-   * @param {AbortSignal} stopping
+   * @param {AbortSignal} cancelSignal
    * @param {(signal: AbortSignal) => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async #insist(stopping, work) {
-    for (let pause = PAUSES.first; ; pause = Math.min(2 * pause, PAUSES.longest)) {
-      while (!this.#going && !stopping.aborted) await new Promise((resolve) => this.#resumed.push(() => resolve(null)));
-      stopping.throwIfAborted();
-      const going = /** @type {AbortController} */ (this.#going).signal;
+  async #retryUntilDone(cancelSignal, work) {
+    for (let pause = RETRY_DELAYS_MS.first; ; pause = Math.min(2 * pause, RETRY_DELAYS_MS.longest)) {
+      while (!this.#pauseController && !cancelSignal.aborted) await new Promise((resolve) => this.#resumeCallbacks.push(() => resolve(null)));
+      cancelSignal.throwIfAborted();
+      const pauseSignal = /** @type {AbortController} */ (this.#pauseController).signal;
       try {
-        const done = await work(AbortSignal.any([stopping, going]));
+        const done = await work(AbortSignal.any([cancelSignal, pauseSignal]));
         this.trouble = "";
         return done;
       } catch (error) {
-        if (stopping.aborted) throw error;
+        if (cancelSignal.aborted) throw error;
         if (isAbort(error)) continue;
-        if (!PASSING.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
+        if (!TRANSIENT_STATUSES.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
         this.trouble = t`The node is not responding. The upload will resume automatically.`;
-        this.changed();
+        this.onChanged();
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
     }
   }
 
   pause() {
-    this.#going?.abort();
-    this.#going = null;
-    this.changed();
+    this.#pauseController?.abort();
+    this.#pauseController = null;
+    this.onChanged();
   }
 
   resume() {
-    this.#going = new AbortController();
-    for (const go of this.#resumed.splice(0)) go();
-    this.changed();
+    this.#pauseController = new AbortController();
+    for (const wake of this.#resumeCallbacks.splice(0)) wake();
+    this.onChanged();
   }
 
-  /** Cancels batches. The node discards their chunks automatically. @param {Parcel[]} parcels */
-  stop(parcels) {
-    for (const parcel of parcels) {
-      if (parcel.state !== "done") this.#settle(parcel);
-      parcel.stopping.abort();
+  /** Cancels batches. The node discards their chunks automatically. @param {Parcel[]} batches */
+  stop(batches) {
+    for (const batch of batches) {
+      if (batch.state !== "done") this.#subtractFromRemaining(batch);
+      batch.abortController.abort();
     }
-    this.parcels = this.parcels.filter((parcel) => !parcels.includes(parcel));
+    this.parcels = this.parcels.filter((batch) => !batches.includes(batch));
     // Also wake the batches that are waiting for the pause to end.
-    if (this.isPaused) for (const go of this.#resumed.splice(0)) go();
-    this.changed();
+    if (this.isPaused) for (const wake of this.#resumeCallbacks.splice(0)) wake();
+    this.onChanged();
   }
 
-  /** @param {Parcel} parcel */
-  again(parcel) {
-    parcel.state = "waits";
-    parcel.sent = 0;
-    parcel.problem = "";
-    this.changed();
-    this.#next();
+  /** @param {Parcel} batch */
+  again(batch) {
+    batch.state = "waits";
+    batch.sent = 0;
+    batch.problem = "";
+    this.onChanged();
+    this.#startNextBatch();
   }
 }
