@@ -14,22 +14,22 @@ export async function offerUndo(replaced) {
   /** @type {import("../../history/bringing-back.js").Change[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
-    const { now, olds } = await pastOf(path);
+    const { now, olds: previousVersions } = await pastOf(path);
     if (now?.version !== version) continue;
     // If the replaced version was not retained, an older version may have the same content.
-    const old = olds.find((one) => one.hash === hash && one.until >= now.written);
+    const old = previousVersions.find((one) => one.hash === hash && one.until >= now.written);
     if (old) changes.push({ path, version, before: { version: old.version }, hasResolved: old.end === "given up" });
   }
   if (!changes.length) return;
-  offer(t`Replaced ${named(changes)}.`, import.meta.url, putBack, changes);
+  offer(t`Replaced ${describeFiles(changes)}.`, import.meta.url, restoreReplacedFiles, changes);
 }
 
-/** @param {{path: string}[]} them */
-const named = (them) => (them.length === 1 ? nameOf(them[0].path) : some(them.length, "file"));
+/** @param {{path: string}[]} files */
+const describeFiles = (files) => (files.length === 1 ? nameOf(files[0].path) : some(files.length, "file"));
 
 /** @param {import("../../history/bringing-back.js").Change[]} changes */
-export async function putBack(changes) {
-  const back = await each(changes, takeBack);
-  if (back.length === 1) note(t`Restored the previous version of ${named(back)}.`);
-  else if (back.length) note(t`Restored the previous versions of ${named(back)}.`);
+export async function restoreReplacedFiles(changes) {
+  const restored = await each(changes, takeBack);
+  if (restored.length === 1) note(t`Restored the previous version of ${describeFiles(restored)}.`);
+  else if (restored.length) note(t`Restored the previous versions of ${describeFiles(restored)}.`);
 }
