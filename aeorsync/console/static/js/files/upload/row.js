@@ -8,30 +8,30 @@ import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
 
-/** @param {import("../../parts/icons.js").IconName} picture @param {string} label @param {() => void} onclick */
-export const button = (picture, label, onclick) =>
-  h("button", { class: "quiet only-icon", "aria-label": label, title: label, onclick }, icon(picture));
+/** @param {import("../../parts/icons.js").IconName} iconName @param {string} label @param {() => void} onclick */
+export const button = (iconName, label, onclick) =>
+  h("button", { class: "quiet only-icon", "aria-label": label, title: label, onclick }, icon(iconName));
 
 /**
  * Rebuilds the row only when its state changes, because replacing a button during a click loses the click.
  *
- * @param {Parcel} parcel @param {{stop: () => void, again: () => void}} acts
+ * @param {Parcel} batch @param {{stop: () => void, again: () => void}} actions
  * @returns {{element: HTMLElement, state: string, update: () => void}}
  */
-export function parcelRow(parcel, acts) {
-  const { files, folders, state, size: all } = parcel;
+export function parcelRow(batch, actions) {
+  const { files, folders, state, size: all } = batch;
   const more = files.length + folders.length - 1;
   const first = visible(nameOf(files[0]?.path ?? folders[0]));
   const name = more ? t`${first} and ${count(more)} more` : first;
   const progress = state === "goes" ? bar(t`Upload of ${name}`, null) : null;
   const line = h("small", { class: state === "failed" ? "refused" : "clip" });
   const update = () => {
-    if (progress && all) progress.value = parcel.sent / all;
+    if (progress && all) progress.value = batch.sent / all;
     line.textContent = {
       waits: t`Queued · ${size(all)}`,
-      goes: parcel.sent < all ? t`${size(parcel.sent)} of ${size(all)}` : t`Saving…`,
+      goes: batch.sent < all ? t`${size(batch.sent)} of ${size(all)}` : t`Saving…`,
       done: t`Uploaded · ${size(all)}`,
-      failed: parcel.problem,
+      failed: batch.problem,
     }[state];
   };
   update();
@@ -40,14 +40,14 @@ export function parcelRow(parcel, acts) {
     { class: state },
     icon(state === "done" ? "check" : state === "failed" ? "alert" : "upload"),
     h("div", { class: "grow" }, h("strong", { class: "clip", dir: "auto", title: name }, name), progress, line),
-    state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: acts.again }, t`Retry`),
-    state !== "done" && button("close", t`Cancel upload of ${name}`, acts.stop),
+    state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: actions.again }, t`Retry`),
+    state !== "done" && button("close", t`Cancel upload of ${name}`, actions.stop),
   );
   return { element, state, update };
 }
 
-/** @param {Kept} kept @param {{choose: () => void, forget: () => void}} acts */
-export const remainder = (kept, acts) =>
+/** @param {Kept} record @param {{choose: () => void, forget: () => void}} actions */
+export const remainder = (record, actions) =>
   h(
     "li",
     { class: "remainder" },
@@ -55,17 +55,17 @@ export const remainder = (kept, acts) =>
     h(
       "div",
       { class: "grow" },
-      h("strong", { dir: "auto" }, t`${list(kept.names.map(visible))} did not finish uploading`),
+      h("strong", { dir: "auto" }, t`${list(record.names.map(visible))} did not finish uploading`),
       h(
         "small",
         null,
-        t`${some(kept.left, "file")} (${size(kept.bytes)}) not yet uploaded to ${nameOf(kept.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
+        t`${some(record.left, "file")} (${size(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
       ),
       h(
         "div",
         { class: "row" },
-        h("button", { class: "primary", onclick: acts.choose }, t`Select again`),
-        h("button", { class: "quiet", onclick: acts.forget }, t`Dismiss`),
+        h("button", { class: "primary", onclick: actions.choose }, t`Select again`),
+        h("button", { class: "quiet", onclick: actions.forget }, t`Dismiss`),
       ),
     ),
   );
