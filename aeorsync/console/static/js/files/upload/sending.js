@@ -12,116 +12,116 @@ import { SMALL, chunksOf } from "./cutter.js";
  * @typedef {{file: File, path: string, base: string | null, hash?: string}} Planned `base` and `hash`: ETag and content of
  *   what it replaces
  * @typedef {{file: File, start: number, end: number, id: Uint8Array}} Chunk
- * @typedef {object} How
+ * @typedef {object} TransferOptions
  * @property {AbortSignal} signal
  * @property {(bytes: number) => void} sent more bytes that the node has by now; negative where it lost some
  * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} insist does it again after a broken connection
  */
 
 /** The target size of a request, in bytes. */
-const LOAD = 4 * 1024 * 1024;
+const TARGET_REQUEST_BYTES = 4 * 1024 * 1024;
 /** Bytes of a large file per request. The size grows to `MOST` while requests take under `QUICK` milliseconds. */
-const [STRETCH, MOST, QUICK] = [2 * LOAD, 8 * LOAD, 2000];
-const ID = 32;
-const [HEADER, CHUNK, END] = [1, 3, 5];
-const EMPTY = 0x80;
+const [INITIAL_SEGMENT_BYTES, MAX_SEGMENT_BYTES, FAST_REQUEST_MS] = [2 * TARGET_REQUEST_BYTES, 8 * TARGET_REQUEST_BYTES, 2000];
+const CHUNK_ID_BYTES = 32;
+const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
+const EMPTY_FRAME_BODY = 0x80;
 
-/** @param {Planned[]} files @param {string[]} folders @param {How} how */
-export async function deliver(files, folders, how) {
+/** @param {Planned[]} files @param {string[]} folders @param {TransferOptions} options */
+export async function deliver(files, folders, options) {
   /** @type {Chunk[]} */
-  let load = [];
-  let under = Promise.resolve();
+  let pendingChunks = [];
+  let inFlight = Promise.resolve();
   // The next load is chunked while the previous one is being sent.
-  const hand = async () => {
-    await under;
-    const chunks = load;
-    load = [];
-    under = how.insist((signal) => bring(chunks, how, signal));
-    under.catch(() => {});
+  const flush = async () => {
+    await inFlight;
+    const chunks = pendingChunks;
+    pendingChunks = [];
+    inFlight = options.insist((signal) => uploadMissingChunks(chunks, options, signal));
+    inFlight.catch(() => {});
   };
   /** @type {Record<string, unknown>[]} */
-  const made = [];
+  const fileRecords = [];
   for (const { file, path, base } of files) {
     /** @type {BlobPart[]} */
     const ids = [];
-    for (let start = 0, most = STRETCH; start < file.size;) {
-      how.signal.throwIfAborted();
-      const begun = performance.now();
+    for (let start = 0, maxBytes = INITIAL_SEGMENT_BYTES; start < file.size;) {
+      options.signal.throwIfAborted();
+      const startedAt = performance.now();
       const isLong = file.size - start >= SMALL;
-      const taken = isLong && (await how.insist((signal) => bringNew(file, start, most, how, signal)));
-      most = taken && performance.now() - begun < QUICK ? Math.min(2 * most, MOST) : STRETCH;
-      if (taken) {
-        ids.push(Uint8Array.from(taken.chunks.join("").match(/../g) ?? [], (digits) => parseInt(digits, 16)));
-        start += taken.size;
+      const accepted = isLong && (await options.insist((signal) => uploadSegmentIfNew(file, start, maxBytes, options, signal)));
+      maxBytes = accepted && performance.now() - startedAt < FAST_REQUEST_MS ? Math.min(2 * maxBytes, MAX_SEGMENT_BYTES) : INITIAL_SEGMENT_BYTES;
+      if (accepted) {
+        ids.push(Uint8Array.from(accepted.chunks.join("").match(/../g) ?? [], (digits) => parseInt(digits, 16)));
+        start += accepted.size;
         continue;
       }
-      const found = await chunksOf(file, start, STRETCH);
+      const found = await chunksOf(file, start, INITIAL_SEGMENT_BYTES);
       ids.push(/** @type {BlobPart} */ (found.ids));
       for (const [at, end] of found.ends.entries()) {
-        load.push({ file, start, end, id: found.ids.subarray(at * ID, (at + 1) * ID) });
+        pendingChunks.push({ file, start, end, id: found.ids.subarray(at * CHUNK_ID_BYTES, (at + 1) * CHUNK_ID_BYTES) });
         start = end;
       }
-      if (load.reduce((size, chunk) => size + chunk.end - chunk.start, 0) >= LOAD) await hand();
+      if (pendingChunks.reduce((size, chunk) => size + chunk.end - chunk.start, 0) >= TARGET_REQUEST_BYTES) await flush();
     }
-    made.push({
+    fileRecords.push({
       path,
-      chunk_ids: await base64(new Blob(ids)),
+      chunk_ids: await blobToBase64(new Blob(ids)),
       size: file.size,
       mtime_ns: file.lastModified * 1e6,
       base: base ?? "",
     });
   }
-  await hand();
-  await under;
+  await flush();
+  await inFlight;
   const key = crypto.getRandomValues(new BigUint64Array(2)).join("-");
-  const body = { files: made, folders: folders.map((path) => ({ path })) };
-  return how.insist((signal) => commit(body, key, signal));
+  const body = { files: fileRecords, folders: folders.map((path) => ({ path })) };
+  return options.insist((signal) => commitFiles(body, key, signal));
 }
 
 /**
  * @param {unknown} body @param {string} key by which the node knows it again @param {AbortSignal} signal
  * @returns {Promise<{files: {path: string, version: string, conflict: boolean}[]}>}
  */
-const commit = (body, key, signal) =>
+const commitFiles = (body, key, signal) =>
   call("POST", "/blobs/commit", { json: body, signal, fields: { "Idempotency-Key": key } });
 
 /**
  * Sends a segment for the node to chunk, unless the node already has its first chunk.
  *
- * @param {File} file @param {number} start @param {number} most @param {How} how @param {AbortSignal} signal
+ * @param {File} file @param {number} start @param {number} maxBytes @param {TransferOptions} options @param {AbortSignal} signal
  * @returns {Promise<{chunks: string[], size: number} | null>}
  */
-async function bringNew(file, start, most, how, signal) {
+async function uploadSegmentIfNew(file, start, maxBytes, options, signal) {
   const { ids } = await chunksOf(file, start, 0);
-  if (!(await lacks([ids.subarray(0, ID)], signal)).size) return null;
-  const body = file.slice(start, start + most);
-  const url = `/blobs/stretches?last=${start + most >= file.size}`;
-  const taken = await post(url, body, body.size, how.sent, signal);
+  if (!(await findMissingChunks([ids.subarray(0, CHUNK_ID_BYTES)], signal)).size) return null;
+  const body = file.slice(start, start + maxBytes);
+  const url = `/blobs/stretches?last=${start + maxBytes >= file.size}`;
+  const accepted = await postWithProgress(url, body, body.size, options.sent, signal);
   // Bytes after the last complete chunk are resent with the next segment.
-  how.sent(taken.size - body.size);
-  return taken;
+  options.sent(accepted.size - body.size);
+  return accepted;
 }
 
 /** Returns the chunks that the node is missing. @param {Uint8Array[]} ids @param {AbortSignal} signal */
-async function lacks(ids, signal) {
-  const fields = { "Content-Type": "application/vnd.aeorsync.ids" };
-  const answer = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), fields, signal });
-  return new Set(names(new Uint8Array(await answer.arrayBuffer())));
+async function findMissingChunks(ids, signal) {
+  const headers = { "Content-Type": "application/vnd.aeorsync.ids" };
+  const response = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), fields: headers, signal });
+  return new Set(splitChunkIds(new Uint8Array(await response.arrayBuffer())));
 }
 
-/** @param {Chunk[]} chunks @param {How} how @param {AbortSignal} signal */
-async function bring(chunks, how, signal) {
+/** @param {Chunk[]} chunks @param {TransferOptions} options @param {AbortSignal} signal */
+async function uploadMissingChunks(chunks, options, signal) {
   if (!chunks.length) return;
-  const lacking = await lacks(chunks.map(({ id }) => id), signal);
-  const wanted = chunks.filter(({ id }) => lacking.delete(names(id)[0]));
+  const missing = await findMissingChunks(chunks.map(({ id }) => id), signal);
+  const wanted = chunks.filter(({ id }) => missing.delete(splitChunkIds(id)[0]));
   const total = chunks.reduce((size, { start, end }) => size + end - start, 0);
   const toSend = wanted.reduce((size, { start, end }) => size + end - start, 0);
-  how.sent(total - toSend);
+  options.sent(total - toSend);
   if (!toSend) return;
   try {
-    await post("/blobs/chunks", frames(wanted), toSend, how.sent, signal);
+    await postWithProgress("/blobs/chunks", encodeFrames(wanted), toSend, options.sent, signal);
   } catch (error) {
-    how.sent(toSend - total);
+    options.sent(toSend - total);
     // Browsers report a modified file like a connection failure. Reading the file tells them apart.
     if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunksOf(file, 0, 0);
     throw error;
@@ -129,14 +129,14 @@ async function bring(chunks, how, signal) {
 }
 
 /** @param {Uint8Array} ids */
-function names(ids) {
+function splitChunkIds(ids) {
   const found = [];
-  for (let at = 0; at < ids.length; at += ID) found.push(String.fromCharCode(...ids.subarray(at, at + ID)));
+  for (let at = 0; at < ids.length; at += CHUNK_ID_BYTES) found.push(String.fromCharCode(...ids.subarray(at, at + CHUNK_ID_BYTES)));
   return found;
 }
 
 /** Frames chunks in the node's wire format. The bytes stay on disk until the browser sends them. @param {Chunk[]} chunks */
-function frames(chunks) {
+function encodeFrames(chunks) {
   const head = (/** @type {number} */ kind, /** @type {number} */ length, /** @type {number} */ spare = 0) => {
     const bytes = new DataView(new ArrayBuffer(5 + spare));
     bytes.setUint8(0, kind);
@@ -145,45 +145,45 @@ function frames(chunks) {
   };
   const empty = (/** @type {number} */ kind) => {
     const bytes = head(kind, 1, 1);
-    bytes.setUint8(5, EMPTY);
+    bytes.setUint8(5, EMPTY_FRAME_BODY);
     return bytes;
   };
   const parts = chunks.flatMap(({ file, start, end, id }) => {
     const plain = new DataView(new ArrayBuffer(5));
     plain.setUint32(1, end - start);
-    return [head(CHUNK, ID + 5 + end - start), /** @type {BlobPart} */ (id), plain, file.slice(start, end)];
+    return [head(CHUNK_FRAME, CHUNK_ID_BYTES + 5 + end - start), /** @type {BlobPart} */ (id), plain, file.slice(start, end)];
   });
-  return new Blob([empty(HEADER), ...parts, empty(END)], { type: "application/vnd.aeorsync.frames" });
+  return new Blob([empty(HEADER_FRAME), ...parts, empty(END_FRAME)], { type: "application/vnd.aeorsync.frames" });
 }
 
 /**
  * Sends chunks with progress reporting, which `fetch` does not support.
  *
  * @param {string} url @param {Blob} body @param {number} size of the chunks alone
- * @param {(bytes: number) => void} sent @param {AbortSignal} signal
+ * @param {(bytes: number) => void} onProgress @param {AbortSignal} signal
  * @returns {Promise<any>} the answer
  */
-function post(url, body, size, sent, signal) {
+function postWithProgress(url, body, size, onProgress, signal) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     let done = 0;
-    const reach = (/** @type {number} */ part) => {
-      sent(Math.round(part * size) - done);
+    const reportFraction = (/** @type {number} */ part) => {
+      onProgress(Math.round(part * size) - done);
       done = Math.round(part * size);
     };
     const fail = (/** @type {unknown} */ error) => {
-      reach(0);
+      reportFraction(0);
       reject(error);
     };
     request.open("POST", url);
     request.setRequestHeader("X-AeorSync-Coming", String(size));
-    request.upload.onprogress = ({ loaded }) => reach(loaded / body.size);
+    request.upload.onprogress = ({ loaded }) => reportFraction(loaded / body.size);
     request.onabort = () => fail(signal.reason);
     request.onerror = () => fail(new Refusal(0, "UNREACHABLE", t`The connection was lost.`));
     request.onload = () => {
-      const told = request.getResponseHeader("Content-Type")?.includes("json") ? JSON.parse(request.responseText) : {};
-      if (request.status === 200) return (reach(1), resolve(told));
-      fail(new Refusal(request.status, told.code ?? "", told.error ?? t`The node responded with status ${request.status}.`));
+      const responseBody = request.getResponseHeader("Content-Type")?.includes("json") ? JSON.parse(request.responseText) : {};
+      if (request.status === 200) return (reportFraction(1), resolve(responseBody));
+      fail(new Refusal(request.status, responseBody.code ?? "", responseBody.error ?? t`The node responded with status ${request.status}.`));
     };
     signal.throwIfAborted();
     signal.addEventListener("abort", () => request.abort(), { once: true });
@@ -192,7 +192,7 @@ function post(url, body, size, sent, signal) {
 }
 
 /** @param {Blob} bytes @returns {Promise<string>} */
-function base64(bytes) {
+function blobToBase64(bytes) {
   return new Promise((resolve) => {
     const reader = new FileReader();
     reader.onload = () => resolve(String(reader.result).split(",")[1] ?? "");
