@@ -10,11 +10,11 @@ import { isSign, refusal } from "../private.js";
 /**
  * @typedef {{file: File, path: string}} Found
  * @typedef {import("./sending.js").Planned} Planned
- * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} There
- * @typedef {"replace" | "both" | "skip"} Answer
+ * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} ExistingFile
+ * @typedef {"replace" | "both" | "skip"} OverwriteChoice
  */
 
-const AT_ONCE = 5000;
+const MAX_PATHS_PER_REQUEST = 5000;
 
 /**
  * Decides which files to upload, and to which paths.
@@ -25,39 +25,39 @@ const AT_ONCE = 5000;
 export async function plan(files) {
   /** @type {Planned[]} */
   const planned = [];
-  /** @type {[Found, There][]} */
-  const taken = [];
+  /** @type {[Found, ExistingFile][]} */
+  const collisions = [];
   let same = 0;
-  const there = await look(files.map(({ path }) => path));
-  for (const one of files) {
-    const old = there.get(one.path);
-    if (old && isSign(old)) throw refusal(one.path);
-    if (!old) planned.push({ ...one, base: null });
-    else if (old.source_size === one.file.size && Math.floor(old.mtime ?? -1) === one.file.lastModified) same += 1;
-    else taken.push([one, old]);
+  const existing = await fetchExistingFiles(files.map(({ path }) => path));
+  for (const localFile of files) {
+    const old = existing.get(localFile.path);
+    if (old && isSign(old)) throw refusal(localFile.path);
+    if (!old) planned.push({ ...localFile, base: null });
+    else if (old.source_size === localFile.file.size && Math.floor(old.mtime ?? -1) === localFile.file.lastModified) same += 1;
+    else collisions.push([localFile, old]);
   }
-  /** @type {Answer | null} */
+  /** @type {OverwriteChoice | null} */
   let forAll = null;
-  const coming = new Set(files.map(({ path }) => path));
-  for (const [index, [one, old]] of taken.entries()) {
-    const rest = taken.length - index - 1;
-    /** @type {{answer: Answer, isForAll: boolean}} */
-    const told = forAll ? { answer: forAll, isForAll: true } : await ask(one, old, rest);
-    if (told.isForAll) forAll = told.answer;
-    if (told.answer === "replace") planned.push({ ...one, base: old.etag, hash: old.content_hash });
-    if (told.answer === "both") planned.push({ ...one, path: await free(one.path, coming), base: null });
+  const uploadPaths = new Set(files.map(({ path }) => path));
+  for (const [index, [localFile, old]] of collisions.entries()) {
+    const remainingCount = collisions.length - index - 1;
+    /** @type {{choice: OverwriteChoice, isForAll: boolean}} */
+    const decision = forAll ? { choice: forAll, isForAll: true } : await askOverwriteChoice(localFile, old, remainingCount);
+    if (decision.isForAll) forAll = decision.choice;
+    if (decision.choice === "replace") planned.push({ ...localFile, base: old.etag, hash: old.content_hash });
+    if (decision.choice === "both") planned.push({ ...localFile, path: await findUnusedPath(localFile.path, uploadPaths), base: null });
   }
   return { files: planned, same };
 }
 
-/** Looks up which of the files exist. @param {string[]} paths @returns {Promise<Map<string, There>>} */
-async function look(paths) {
+/** Looks up which of the files exist. @param {string[]} paths @returns {Promise<Map<string, ExistingFile>>} */
+async function fetchExistingFiles(paths) {
   const found = new Map();
-  for (let at = 0; at < paths.length; at += AT_ONCE) {
-    const items = paths.slice(at, at + AT_ONCE).map((path) => ({ path, max_bytes: 0 }));
-    /** @type {{items: (There | {error: string})[]}} */
-    const answer = await call("POST", "/files/fetch", { json: { items, continue_on_error: true } });
-    for (const item of answer.items) if ("etag" in item) found.set(item.path, item);
+  for (let at = 0; at < paths.length; at += MAX_PATHS_PER_REQUEST) {
+    const items = paths.slice(at, at + MAX_PATHS_PER_REQUEST).map((path) => ({ path, max_bytes: 0 }));
+    /** @type {{items: (ExistingFile | {error: string})[]}} */
+    const choice = await call("POST", "/files/fetch", { json: { items, continue_on_error: true } });
+    for (const item of choice.items) if ("etag" in item) found.set(item.path, item);
   }
   return found;
 }
@@ -65,28 +65,28 @@ async function look(paths) {
 /**
  * Finds an unused name: "a.txt" becomes "a (2).txt", or the next free number.
  *
- * @param {string} path @param {Set<string>} coming in the same upload
+ * @param {string} path @param {Set<string>} uploadPaths in the same upload
  */
-async function free(path, coming) {
+async function findUnusedPath(path, uploadPaths) {
   for (let first = 2; ; first += 50) {
     const names = Array.from({ length: 50 }, (_, n) => join(folderOf(path), noted(nameOf(path), first + n)));
-    const there = await look(names);
-    const found = names.find((other) => !there.has(other) && !coming.has(other));
+    const existing = await fetchExistingFiles(names);
+    const found = names.find((other) => !existing.has(other) && !uploadPaths.has(other));
     if (found) return found;
   }
 }
 
-/** @param {Found} one @param {There} old @param {number} rest @returns {Promise<{answer: Answer, isForAll: boolean}>} */
-function ask({ file, path }, old, rest) {
+/** @param {Found} one @param {ExistingFile} old @param {number} remainingCount @returns {Promise<{choice: OverwriteChoice, isForAll: boolean}>} */
+function askOverwriteChoice({ file, path }, old, remainingCount) {
   return new Promise((resolve) => {
-    /** @type {Answer} */
-    let answer = "skip";
+    /** @type {OverwriteChoice} */
+    let choice = "skip";
     const all = h("input", { type: "checkbox" });
-    const say = (/** @type {Answer} */ word) => () => {
-      answer = word;
+    const choose = (/** @type {OverwriteChoice} */ value) => () => {
+      choice = value;
       dialog.close();
     };
-    const facts = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
+    const sizeAndDate = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
       h("dd", null, `${size(bytes)}${at ? `, ${date(at)}` : ""}`);
     const dialog = open(
       t`${visible(nameOf(path))} already exists`,
@@ -95,20 +95,20 @@ function ask({ file, path }, old, rest) {
           "dl",
           { class: "figures" },
           h("dt", null, t`Existing file`),
-          facts(old.source_size, old.mtime),
+          sizeAndDate(old.source_size, old.mtime),
           h("dt", null, t`Your file`),
-          facts(file.size, file.lastModified),
+          sizeAndDate(file.size, file.lastModified),
         ),
-        rest > 0 && h("label", { class: "check" }, all, t`Apply to ${some(rest, "other file")} with different content`),
+        remainingCount > 0 && h("label", { class: "check" }, all, t`Apply to ${some(remainingCount, "other file")} with different content`),
         h(
           "footer",
           null,
-          h("button", { onclick: say("skip") }, t`Skip`),
-          h("button", { onclick: say("replace") }, t`Replace`),
-          h("button", { class: "primary", autofocus: true, onclick: say("both") }, t`Keep both`),
+          h("button", { onclick: choose("skip") }, t`Skip`),
+          h("button", { onclick: choose("replace") }, t`Replace`),
+          h("button", { class: "primary", autofocus: true, onclick: choose("both") }, t`Keep both`),
         ),
       ],
-      { stays: true, onclose: () => resolve({ answer, isForAll: all.checked }) },
+      { stays: true, onclose: () => resolve({ choice, isForAll: all.checked }) },
     );
   });
 }
