@@ -1,6 +1,6 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
-import { Refusal, at, call, encoded, send } from "../parts/api.js";
+import { ApiError, at, call, encoded, send } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
@@ -63,7 +63,7 @@ function postResolution({ path, etag }, json) {
  */
 function throwResolutionError(error, path) {
   ours.delete(path);
-  const isOutdated = error instanceof Refusal && (error.status === 404 || error.status === 412);
+  const isOutdated = error instanceof ApiError && (error.status === 404 || error.status === 412);
   throw isOutdated ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
 }
 

@@ -3,7 +3,7 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { Refusal, at, encoded, get, send } from "../parts/api.js";
+import { ApiError, at, encoded, get, send } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
@@ -44,7 +44,7 @@ async function hasKdfFile(root, snapshot) {
   try {
     return !!(await send("HEAD", at(keysOf(root), { snapshot })));
   } catch (error) {
-    if (error instanceof Refusal && error.status === 404) return false;
+    if (error instanceof ApiError && error.status === 404) return false;
     throw error;
   }
 }
@@ -83,7 +83,7 @@ export async function withHalves(entries, snapshot) {
 export const isSignAt = (path, snapshot) =>
   send("HEAD", at(path, { snapshot, nofollow: "true" })).then(
     ({ headers }) => isSign({ content_type: headers.get("Content-Type") }),
-    (error) => (error instanceof Refusal && error.status === 404 ? false : Promise.reject(error)),
+    (error) => (error instanceof ApiError && error.status === 404 ? false : Promise.reject(error)),
   );
 
 /** Returns the note about skipped private folders for a restore message. @param {string[]} [roots] */

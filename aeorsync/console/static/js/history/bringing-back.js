@@ -1,6 +1,6 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
-import { Refusal, at, call, encoded, send } from "../parts/api.js";
+import { ApiError, at, call, encoded, send } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -26,7 +26,7 @@ async function fetchCurrentVersion(path) {
     const { headers } = await send("HEAD", at(path, { nofollow: "true" }));
     return { version: headers.get("X-AeorSync-Version") ?? "", etag: headers.get("ETag") ?? "" };
   } catch (error) {
-    if (error instanceof Refusal && error.status === 404) return null;
+    if (error instanceof ApiError && error.status === 404) return null;
     throw error;
   }
 }

@@ -1,5 +1,5 @@
 /** A file's version history, comparing the selected version with the current one. */
-import { Refusal, encoded } from "../parts/api.js";
+import { ApiError, encoded } from "../parts/api.js";
 import { empty, heading, moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -23,7 +23,7 @@ let savedScroll = { path: "", top: 0 };
 export async function showFile(main, path, selected, signal) {
   const draw = async () => {
     const fileHistory = await pastOf(path, signal).catch((error) => {
-      if (error instanceof Refusal && error.status === 404) return null;
+      if (error instanceof ApiError && error.status === 404) return null;
       throw error;
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
@@ -118,7 +118,7 @@ function versionRow(path, fileVersion, older, isShown) {
 async function comparisonView(path, shown, now, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
   const contents = await beside(path, shown, now, signal).catch((error) => {
-    if (error instanceof Refusal) return [h("p", { class: "refused" }, error.message)];
+    if (error instanceof ApiError) return [h("p", { class: "refused" }, error.message)];
     throw error;
   });
   const heading = now

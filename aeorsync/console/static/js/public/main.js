@@ -1,5 +1,5 @@
 /** The page of a public link or upload link. It relies only on its own URL. */
-import { Refusal, isAbort } from "../parts/api.js";
+import { ApiError, isAbort } from "../parts/api.js";
 import { find, h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
@@ -27,8 +27,8 @@ async function showCurrentPath() {
     if (!signal.aborted) renderPage(content, t`Available until ${dayOf(listing.expires_at)}`);
   } catch (error) {
     if (isAbort(error)) return;
-    if (error instanceof Refusal && error.status === 401) renderPage([passwordForm()]);
-    else showLinkError(error instanceof Refusal ? error.status : 0);
+    if (error instanceof ApiError && error.status === 401) renderPage([passwordForm()]);
+    else showLinkError(error instanceof ApiError ? error.status : 0);
   } finally {
     clearTimeout(loadingTimer);
   }
@@ -66,7 +66,7 @@ function passwordForm() {
       await shared(below(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
       await showCurrentPath();
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
+      if (!(error instanceof ApiError)) throw error;
       const isWrong = error.status === 401;
       errorMessage.textContent = isWrong ? t`Incorrect password.` : error.message;
       passwordInput.select();

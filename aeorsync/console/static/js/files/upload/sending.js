@@ -4,7 +4,7 @@
  * sending. For a large file, only the first chunk of each segment is therefore hashed. If the node lacks that chunk, it
  * receives the raw segment and chunks it itself.
  */
-import { Refusal, call, send } from "../../parts/api.js";
+import { ApiError, call, send } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { SMALL, chunksOf } from "./cutter.js";
 
@@ -179,11 +179,11 @@ function postWithProgress(url, body, size, onProgress, signal) {
     request.setRequestHeader("X-AeorSync-Coming", String(size));
     request.upload.onprogress = ({ loaded }) => reportFraction(loaded / body.size);
     request.onabort = () => fail(signal.reason);
-    request.onerror = () => fail(new Refusal(0, "UNREACHABLE", t`The connection was lost.`));
+    request.onerror = () => fail(new ApiError(0, "UNREACHABLE", t`The connection was lost.`));
     request.onload = () => {
       const responseBody = request.getResponseHeader("Content-Type")?.includes("json") ? JSON.parse(request.responseText) : {};
       if (request.status === 200) return (reportFraction(1), resolve(responseBody));
-      fail(new Refusal(request.status, responseBody.code ?? "", responseBody.error ?? t`The node responded with status ${request.status}.`));
+      fail(new ApiError(request.status, responseBody.code ?? "", responseBody.error ?? t`The node responded with status ${request.status}.`));
     };
     signal.throwIfAborted();
     signal.addEventListener("abort", () => request.abort(), { once: true });
