@@ -80,7 +80,7 @@ const loopbackWarning = () =>
 
 /** @param {{Authorization: string}} headers */
 async function browserInstructions(headers) {
-  const { url, expires_at: expiresAt } = await call("POST", "/console/links", { fields: headers });
+  const { url, expires_at: expiresAt } = await call("POST", "/console/links", { headers });
   return [
     copyable(url, t`Sign-in link`),
     h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(expiresAt)}. After that, sign in with the key.`),

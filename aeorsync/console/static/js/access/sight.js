@@ -15,7 +15,7 @@ export async function sight(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
     /** @type {import("../shapes.js").Page} */
-    const { items, total } = await call("GET", at(folder, { limit: MAX_ENTRIES }), { fields: headers });
+    const { items, total } = await call("GET", at(folder, { limit: MAX_ENTRIES }), { headers });
     refill(
       container,
       h("p", null, h("strong", null, folder === "/" ? t`Can ${permissionsText}` : folder)),

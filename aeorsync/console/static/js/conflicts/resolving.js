@@ -53,7 +53,7 @@ export async function undo(resolution) {
 function postResolution({ path, etag }, json) {
   ours.add(path);
   const url = `/sync/conflicts${encoded(path)}`;
-  return call("POST", url, { json, fields: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
+  return call("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
 }
 
 /**
@@ -97,7 +97,7 @@ export async function keepBoth(conflict) {
 export async function combine({ path, etag, versions }, bytes) {
   const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   ours.add(path);
-  const response = await send("PUT", at(path), { body: bytes, fields: headers }).catch((error) => throwResolutionError(error, path));
+  const response = await send("PUT", at(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
   const stored = await response.json();
   const now = (await send("HEAD", at(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;

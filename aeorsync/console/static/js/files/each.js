@@ -29,7 +29,7 @@ export async function change(change) {
     const send = () => {
       if (pendingBatch?.changes === changes) pendingBatch = null;
       // The user requested each deletion, so synced folders need not ask for confirmation.
-      return call("POST", "/files/batch", { json: { changes }, fields: { "X-AeorSync-Confirmed": "true" } });
+      return call("POST", "/files/batch", { json: { changes }, headers: { "X-AeorSync-Confirmed": "true" } });
     };
     pendingBatch = { changes, text: 0, reply: Promise.resolve().then(send) };
   }

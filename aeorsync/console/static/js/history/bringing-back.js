@@ -38,7 +38,7 @@ export async function takeBack({ path, version, before, hasResolved }) {
     throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
   else if (before) await postRestore(path, before);
-  else await call("DELETE", at(path), { fields: { "If-Match": now.etag } });
+  else await call("DELETE", at(path), { headers: { "If-Match": now.etag } });
 }
 
 /**

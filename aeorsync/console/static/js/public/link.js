@@ -30,7 +30,7 @@ export const place = (names) => HOME + names.map((name) => `/${encodeURIComponen
 export async function shared(names, headers) {
   const url = place(names);
   /** @type {Shared} */
-  const listing = listingCache.get(url) ?? (await call("GET", `${url}?after=`, { fields: { ...LISTING_HEADERS, ...headers } }));
+  const listing = listingCache.get(url) ?? (await call("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));
   listingCache.set(url, listing);
   return listing;
 }
@@ -42,7 +42,7 @@ export async function shared(names, headers) {
 export async function complete(listing, names, signal, onPage) {
   while (listing.next) {
     /** @type {Shared} */
-    const page = await call("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { fields: LISTING_HEADERS, signal });
+    const page = await call("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
     signal.throwIfAborted();
     Object.assign(listing, { items: listing.items.concat(page.items), next: page.next });
     onPage?.();

@@ -83,7 +83,7 @@ export async function deliver(files, folders, options) {
  * @returns {Promise<{files: {path: string, version: string, conflict: boolean}[]}>}
  */
 const commitFiles = (body, key, signal) =>
-  call("POST", "/blobs/commit", { json: body, signal, fields: { "Idempotency-Key": key } });
+  call("POST", "/blobs/commit", { json: body, signal, headers: { "Idempotency-Key": key } });
 
 /**
  * Sends a segment for the node to chunk, unless the node already has its first chunk.
@@ -105,7 +105,7 @@ async function uploadSegmentIfNew(file, start, maxBytes, options, signal) {
 /** Returns the chunks that the node is missing. @param {Uint8Array[]} ids @param {AbortSignal} signal */
 async function findMissingChunks(ids, signal) {
   const headers = { "Content-Type": "application/vnd.aeorsync.ids" };
-  const response = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), fields: headers, signal });
+  const response = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), headers, signal });
   return new Set(splitChunkIds(new Uint8Array(await response.arrayBuffer())));
 }
 
