@@ -1,5 +1,5 @@
 /** Fetches the contents of text versions. */
-import { send } from "../parts/api.js";
+import { sendRequest } from "../parts/api.js";
 import { readText } from "./texts.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
@@ -19,4 +19,4 @@ export async function textOf({ kind, deleted, size, content_type: type, href }, 
 
 /** @param {string} href @param {AbortSignal} signal */
 export const fetchText = async (href, signal) =>
-  readText(new Uint8Array(await (await send("GET", href, { signal })).arrayBuffer()));
+  readText(new Uint8Array(await (await sendRequest("GET", href, { signal })).arrayBuffer()));

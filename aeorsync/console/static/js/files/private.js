@@ -3,7 +3,7 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { ApiError, at, encoded, get, send } from "../parts/api.js";
+import { ApiError, at, encoded, get, sendRequest } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
@@ -42,7 +42,7 @@ export async function rootsOf(paths, snapshot) {
 /** @param {string} root @param {string | null} [snapshot] */
 async function hasKdfFile(root, snapshot) {
   try {
-    return !!(await send("HEAD", at(keysOf(root), { snapshot })));
+    return !!(await sendRequest("HEAD", at(keysOf(root), { snapshot })));
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return false;
     throw error;
@@ -81,7 +81,7 @@ export async function withHalves(entries, snapshot) {
 
 /** @param {string} path @param {string | null} [snapshot] */
 export const isSignAt = (path, snapshot) =>
-  send("HEAD", at(path, { snapshot, nofollow: "true" })).then(
+  sendRequest("HEAD", at(path, { snapshot, nofollow: "true" })).then(
     ({ headers }) => isSign({ content_type: headers.get("Content-Type") }),
     (error) => (error instanceof ApiError && error.status === 404 ? false : Promise.reject(error)),
   );

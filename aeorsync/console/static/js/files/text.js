@@ -1,5 +1,5 @@
 /** Decodes text files in UTF-8, UTF-16 or a legacy code page. */
-import { send } from "../parts/api.js";
+import { sendRequest } from "../parts/api.js";
 import { t } from "../parts/texts.js";
 
 export const MOST_TEXT = 200_000;
@@ -21,7 +21,7 @@ export const CODE_PAGES = /** @type {const} */ ({
 
 /** Fetches the beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
 export async function beginning(url, signal) {
-  const response = await send("GET", url, { signal, headers: { Range: `bytes=0-${MOST_TEXT - 1}` } });
+  const response = await sendRequest("GET", url, { signal, headers: { Range: `bytes=0-${MOST_TEXT - 1}` } });
   return new Uint8Array(await response.arrayBuffer());
 }
 

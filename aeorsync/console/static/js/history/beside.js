@@ -4,7 +4,7 @@ import { pictures } from "../conflicts/pictures.js";
 import { textOf } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
 import { preview } from "../files/preview.js";
-import { at, send } from "../parts/api.js";
+import { at, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { date, nameOf } from "../parts/words.js";
@@ -45,7 +45,7 @@ export async function beside(path, old, now, signal) {
 async function toConflictVersion(path, old, signal) {
   const href = hrefOf(path, old);
   const isLink = old.kind === "symlink" && old.end === "now";
-  const { headers } = await send("HEAD", isLink ? at(path, { nofollow: "true" }) : href, { signal });
+  const { headers } = await sendRequest("HEAD", isLink ? at(path, { nofollow: "true" }) : href, { signal });
   const target = headers.get("X-AeorDB-Link-Target");
   return {
     ...{ id: old.version, kind: old.kind, deleted: false, size: old.size, content_hash: old.hash, href },

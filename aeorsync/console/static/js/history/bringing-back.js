@@ -1,6 +1,6 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
-import { ApiError, at, call, encoded, send } from "../parts/api.js";
+import { ApiError, at, call, encoded, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -23,7 +23,7 @@ const postRestore = (path, json) => call("POST", `/versions/restore${encoded(pat
 /** Returns the entry at a path without following symlinks, or null if there is none. @param {string} path */
 async function fetchCurrentVersion(path) {
   try {
-    const { headers } = await send("HEAD", at(path, { nofollow: "true" }));
+    const { headers } = await sendRequest("HEAD", at(path, { nofollow: "true" }));
     return { version: headers.get("X-AeorSync-Version") ?? "", etag: headers.get("ETag") ?? "" };
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return null;

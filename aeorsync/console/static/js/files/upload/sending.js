@@ -4,7 +4,7 @@
  * sending. For a large file, only the first chunk of each segment is therefore hashed. If the node lacks that chunk, it
  * receives the raw segment and chunks it itself.
  */
-import { ApiError, call, send } from "../../parts/api.js";
+import { ApiError, call, sendRequest } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { SMALL, chunksOf } from "./cutter.js";
 
@@ -105,7 +105,7 @@ async function uploadSegmentIfNew(file, start, maxBytes, options, signal) {
 /** Returns the chunks that the node is missing. @param {Uint8Array[]} ids @param {AbortSignal} signal */
 async function findMissingChunks(ids, signal) {
   const headers = { "Content-Type": "application/vnd.aeorsync.ids" };
-  const response = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), headers, signal });
+  const response = await sendRequest("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), headers, signal });
   return new Set(splitChunkIds(new Uint8Array(await response.arrayBuffer())));
 }
 
