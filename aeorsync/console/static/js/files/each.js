@@ -1,5 +1,5 @@
 /** Runs an operation on many items and reports any that were not processed. */
-import { ApiError, call, sentence } from "../parts/api.js";
+import { ApiError, call, asSentence } from "../parts/api.js";
 import { problem, working } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
@@ -36,7 +36,7 @@ export async function change(change) {
   pendingBatch.text += change.path.length + (change.to?.length ?? 0);
   const at = pendingBatch.changes.push(change) - 1;
   const result = (await pendingBatch.reply).results[at];
-  if (result.error) throw new ApiError(result.status, result.code ?? "", sentence(result.error));
+  if (result.error) throw new ApiError(result.status, result.code ?? "", asSentence(result.error));
   return result;
 }
 
