@@ -1,5 +1,5 @@
 /** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
-import { call, encoded } from "../parts/api.js";
+import { requestJson, encoded } from "../parts/api.js";
 import { copyable, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -18,7 +18,7 @@ export function showKey(key, label, rules) {
   const url = who().node_url || location.origin;
   const path = grantsOf(rules)?.find(({ may: level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
-  const authHeaders = call("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
+  const authHeaders = requestJson("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
     Authorization: `Bearer ${token}`,
   }));
   const container = h("div", { class: "stack" });
@@ -80,7 +80,7 @@ const loopbackWarning = () =>
 
 /** @param {{Authorization: string}} headers */
 async function browserInstructions(headers) {
-  const { url, expires_at: expiresAt } = await call("POST", "/console/links", { headers });
+  const { url, expires_at: expiresAt } = await requestJson("POST", "/console/links", { headers });
   return [
     copyable(url, t`Sign-in link`),
     h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(expiresAt)}. After that, sign in with the key.`),

@@ -1,5 +1,5 @@
 /** Dialogs for creating and editing API keys. */
-import { call, get } from "../parts/api.js";
+import { requestJson, get } from "../parts/api.js";
 import { field, form } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { note } from "../parts/notices.js";
@@ -89,11 +89,11 @@ export async function newKey(onCreated, userId) {
     t`Create key`,
     async (formData) => {
       if (user.value === NEW_USER_OPTION) {
-        const onCreated = await call("POST", "/system/users", { json: { username: name.value } });
+        const onCreated = await requestJson("POST", "/system/users", { json: { username: name.value } });
         user.append(h("option", { value: onCreated.user_id, selected: true }, onCreated.username));
         draw();
       }
-      const { key, label, rules } = await call("POST", "/auth/keys", {
+      const { key, label, rules } = await requestJson("POST", "/auth/keys", {
         json: {
           label: String(formData.get("label")).trim(),
           user_id: user.value,
@@ -127,7 +127,7 @@ export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, pub
         ...(lifetime.value && { expires_in_days: Number(lifetime.value) }),
         ...editor?.change(),
       };
-      await call("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
+      await requestJson("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
       note(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
       await onChanged();
     },

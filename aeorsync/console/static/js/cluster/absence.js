@@ -1,5 +1,5 @@
 /** Lets the user keep or delete files that other nodes deleted and forgot while this node was offline. */
-import { call } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { open } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { CHANGED } from "../parts/nodes.js";
@@ -26,7 +26,7 @@ export function askAboutAbsence(absence) {
     (close) => {
       const decide = (/** @type {"keep" | "delete"} */ choice) =>
         doing(async () => {
-          const { deleted } = await call("POST", "/sync/absence", { json: { files: choice } });
+          const { deleted } = await requestJson("POST", "/sync/absence", { json: { files: choice } });
           close();
           note(
             choice === "keep"

@@ -1,5 +1,5 @@
 /** Actions on a peer: sync, compare, stop, disconnect and remove. */
-import { call } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { ask } from "../parts/dialogs.js";
 import { CHANGED, peerName } from "../parts/nodes.js";
 import { note } from "../parts/notices.js";
@@ -13,7 +13,7 @@ const notifyPeersChanged = () => dispatchEvent(new Event(CHANGED));
 /** @param {"pull" | "push"} direction @param {Peer} [peer] all of them without */
 export async function exchange(direction, peer) {
   /** @type {{results: {ok: boolean, error?: string, operations_applied?: number}[], skipped: unknown[]}} */
-  const { results, skipped } = await call(
+  const { results, skipped } = await requestJson(
     "POST",
     `/sync/trigger?direction=${direction}${peer ? `&peer=${peer.node_id}` : ""}`,
   );
@@ -28,7 +28,7 @@ export async function exchange(direction, peer) {
 
 /** @param {Peer} peer */
 export async function compareAll(peer) {
-  const { results, skipped } = await call("POST", `/sync/repair?peer=${peer.node_id}`);
+  const { results, skipped } = await requestJson("POST", `/sync/repair?peer=${peer.node_id}`);
   if (skipped.length || !results[0]?.ok)
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
   const [{ keys_repaired: repaired, equal }] = results;
@@ -39,10 +39,10 @@ export async function compareAll(peer) {
 
 /** Stops the current sync run. Data already received is kept. @param {Peer} peer */
 export async function stop(peer) {
-  await call("POST", `/sync/stop?peer=${peer.node_id}`);
+  await requestJson("POST", `/sync/stop?peer=${peer.node_id}`);
   notifyPeersChanged();
   const pause = async () => {
-    await call("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
+    await requestJson("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
     notifyPeersChanged();
   };
   note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, go: pause });
@@ -58,7 +58,7 @@ export async function unlink(peer) {
     danger: true,
   });
   if (!isConfirmed) return;
-  const { peer_told: wasPeerNotified } = await call("DELETE", `/sync/peers/${peer.node_id}`);
+  const { peer_told: wasPeerNotified } = await requestJson("DELETE", `/sync/peers/${peer.node_id}`);
   note(wasPeerNotified ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
   notifyPeersChanged();
 }
@@ -73,7 +73,7 @@ export async function remove(node) {
     danger: true,
   });
   if (!isConfirmed) return;
-  await call("DELETE", `/sync/members/${node.node_id}`);
+  await requestJson("DELETE", `/sync/members/${node.node_id}`);
   note(t`Removed ${name}. Other nodes will reject it once they have synced.`);
   notifyPeersChanged();
 }

@@ -1,5 +1,5 @@
 /** Cluster-wide folder policies and node roles. */
-import { call, get } from "../parts/api.js";
+import { requestJson, get } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
 import { ask, field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -70,7 +70,7 @@ export function policies(signal) {
     const remove = async () => {
       const text = t`The folder will inherit its parent's policy. Files are not changed.`;
       if (!(await ask({ title: t`Remove the policy for ${folder}?`, text, yes: t`Remove` }))) return;
-      await call("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
+      await requestJson("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await refresh();
     };
     /** @type {() => import("../parts/menus.js").Choice[]} */
@@ -108,7 +108,7 @@ export function policies(signal) {
       async (formData) => {
         const valueOf = (/** @type {string} */ name) => formData.get(name) || null;
         const json = { path: formData.get("path"), writers: writers.chosen(formData), conflicts: valueOf("conflicts"), consistency: valueOf("consistency"), copies: valueOf("copies"), zones: zones.chosen(formData) };
-        await call("PUT", "/sync/policies", { json });
+        await requestJson("PUT", "/sync/policies", { json });
         await refresh();
       },
     );
@@ -130,7 +130,7 @@ export function policies(signal) {
         for (const node of nodes) {
           const json = { replica_only: formData.has(`replica ${node.node_id}`), reject_local_writes: formData.has(`reject ${node.node_id}`) };
           const changed = Object.entries(json).filter(([name, value]) => node[/** @type {"replica_only"} */ (name)] !== value);
-          if (changed.length) await call("PATCH", `/sync/members/${node.node_id}`, { json: Object.fromEntries(changed) });
+          if (changed.length) await requestJson("PATCH", `/sync/members/${node.node_id}`, { json: Object.fromEntries(changed) });
         }
         dispatchEvent(new Event(CHANGED));
       },

@@ -1,6 +1,6 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
-import { ApiError, at, call, encoded, sendRequest } from "../parts/api.js";
+import { ApiError, at, requestJson, encoded, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
@@ -33,11 +33,11 @@ export async function undo(resolution) {
   const paths = Object.entries(resolution.versions);
   if (paths.length === 1) {
     const [[path, version]] = paths;
-    await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
+    await requestJson("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
   } else {
     for (let from = 0; from < paths.length; from += MAX_PATHS_PER_REQUEST) {
       /** @type {{items: {resolved: boolean, error: string}[]}} */
-      const { items } = await call("POST", "/sync/conflicts", {
+      const { items } = await requestJson("POST", "/sync/conflicts", {
         json: { undo: Object.fromEntries(paths.slice(from, from + MAX_PATHS_PER_REQUEST)) },
       });
       const left = items.filter((item) => !item.resolved);
@@ -53,7 +53,7 @@ export async function undo(resolution) {
 function postResolution({ path, etag }, json) {
   ours.add(path);
   const url = `/sync/conflicts${encoded(path)}`;
-  return call("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
+  return requestJson("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
 }
 
 /**

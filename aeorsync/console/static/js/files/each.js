@@ -1,5 +1,5 @@
 /** Runs an operation on many items and reports any that were not processed. */
-import { ApiError, call, asSentence } from "../parts/api.js";
+import { ApiError, requestJson, asSentence } from "../parts/api.js";
 import { problem, working } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
@@ -29,7 +29,7 @@ export async function change(change) {
     const send = () => {
       if (pendingBatch?.changes === changes) pendingBatch = null;
       // The user requested each deletion, so synced folders need not ask for confirmation.
-      return call("POST", "/files/batch", { json: { changes }, headers: { "X-AeorSync-Confirmed": "true" } });
+      return requestJson("POST", "/files/batch", { json: { changes }, headers: { "X-AeorSync-Confirmed": "true" } });
     };
     pendingBatch = { changes, text: 0, reply: Promise.resolve().then(send) };
   }

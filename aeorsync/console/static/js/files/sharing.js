@@ -1,5 +1,5 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
-import { call, get } from "../parts/api.js";
+import { requestJson, get } from "../parts/api.js";
 import { copy } from "../parts/clipboard.js";
 import { ask, copyable, field, form, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -75,7 +75,7 @@ export async function share({ path, name, entry_type: kind }) {
         space: isUploadLink ? Number(space.value) * 1e9 : null,
       };
       const json = { public_link: link, expires_in_minutes: Math.floor(lifetimeMs / 60_000) };
-      const { url, expires_at: expiresAt, warnings = [] } = await call("POST", "/auth/keys", { json });
+      const { url, expires_at: expiresAt, warnings = [] } = await requestJson("POST", "/auth/keys", { json });
       await showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, warnings);
     },
   );
@@ -169,6 +169,6 @@ export function used(key, link) {
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
   if (!(await ask({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
-  await call("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
+  await requestJson("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
   return true;
 }

@@ -1,5 +1,5 @@
 /** Single-use invitation codes: shows the command to run and waits for the code to be used. */
-import { call, get } from "./api.js";
+import { requestJson, get } from "./api.js";
 import { copyable } from "./dialogs.js";
 import { h } from "./dom.js";
 import { t } from "./texts.js";
@@ -10,7 +10,7 @@ import { t } from "./texts.js";
 const POLL_INTERVAL_MS = 2000;
 
 /** @param {object} request @returns {Promise<Invitation>} */
-export const invite = (request) => call("POST", "/invitations", { json: request });
+export const invite = (request) => requestJson("POST", "/invitations", { json: request });
 
 /** @param {Invitation} made @param {string} introduction @param {string} [command] */
 export const instructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [

@@ -1,5 +1,5 @@
 /** Requests made by the page of a public link. */
-import { call } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 
 /**
  * @typedef {{name: string, entry_type: number, size: number | null, files: number | null, mtime: number | null, content_type: string | null}} Item
@@ -30,7 +30,7 @@ export const place = (names) => HOME + names.map((name) => `/${encodeURIComponen
 export async function shared(names, headers) {
   const url = place(names);
   /** @type {Shared} */
-  const listing = listingCache.get(url) ?? (await call("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));
+  const listing = listingCache.get(url) ?? (await requestJson("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));
   listingCache.set(url, listing);
   return listing;
 }
@@ -42,7 +42,7 @@ export async function shared(names, headers) {
 export async function complete(listing, names, signal, onPage) {
   while (listing.next) {
     /** @type {Shared} */
-    const page = await call("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
+    const page = await requestJson("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
     signal.throwIfAborted();
     Object.assign(listing, { items: listing.items.concat(page.items), next: page.next });
     onPage?.();
@@ -51,6 +51,6 @@ export async function complete(listing, names, signal, onPage) {
 
 /** Starts a download. The node counts it and returns its URL. @param {string[]} names */
 export async function download(names) {
-  const { url } = await call("POST", place(names));
+  const { url } = await requestJson("POST", place(names));
   location.assign(url);
 }

@@ -1,5 +1,5 @@
 /** Maintenance actions and their descriptions. */
-import { call } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { section } from "../parts/bits.js";
 import { open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -12,7 +12,7 @@ import { JOBS } from "./jobs.js";
 /** @param {() => unknown} onStarted */
 export function care(onStarted) {
   const start = async (/** @type {string} */ task, /** @type {object} */ json = {}) => {
-    await call("POST", `/system/tasks/${task}`, task === "gc" ? { json } : {});
+    await requestJson("POST", `/system/tasks/${task}`, task === "gc" ? { json } : {});
     note(t`The task has started and will continue if you leave this page.`);
     onStarted();
   };
@@ -49,7 +49,7 @@ export function care(onStarted) {
 
 async function repairFromPeers() {
   /** @type {{results: {node_id: number, ok: boolean, keys_repaired: number}[], skipped: object[]}} */
-  const { results, skipped } = await call("POST", "/sync/repair");
+  const { results, skipped } = await requestJson("POST", "/sync/repair");
   const failed = results.filter(({ ok }) => !ok);
   const repairedCount = results.reduce((sum, { keys_repaired: keys }) => sum + keys, 0);
   if (failed.length)
@@ -63,7 +63,7 @@ async function repairFromPeers() {
 
 /** Previews how much space would be freed. @param {(task: string, json: object) => Promise<void>} start */
 async function openGarbageCollectionDialog(start) {
-  const dryRun = (/** @type {boolean} */ deleted) => call("POST", `/system/gc?dry_run=true&deleted=${deleted}`);
+  const dryRun = (/** @type {boolean} */ deleted) => requestJson("POST", `/system/gc?dry_run=true&deleted=${deleted}`);
   const estimate = h("p", { role: "status" });
   const free = h("button", { class: "primary" }, t`Free up now`);
   const purgeCheckbox = h("input", { type: "checkbox" });

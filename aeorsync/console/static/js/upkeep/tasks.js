@@ -1,5 +1,5 @@
 /** Running and recent background tasks. */
-import { call } from "../parts/api.js";
+import { requestJson } from "../parts/api.js";
 import { bar, moment, state, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { doing } from "../parts/notices.js";
@@ -34,7 +34,7 @@ export const isOpen = ({ status }) => status === "pending" || status === "runnin
 /** @param {Task} task */
 function taskRow(task) {
   const name = jobName(task.task_type);
-  const stop = () => call("DELETE", `/system/tasks/${task.id}`);
+  const stop = () => requestJson("DELETE", `/system/tasks/${task.id}`);
   const isRunning = task.status === "running";
   const detail = isRunning
     ? [task.checkpoint, task.eta_ms && t`${long(task.eta_ms)} left`].filter(Boolean).join(", ")

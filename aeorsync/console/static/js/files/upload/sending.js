@@ -4,7 +4,7 @@
  * sending. For a large file, only the first chunk of each segment is therefore hashed. If the node lacks that chunk, it
  * receives the raw segment and chunks it itself.
  */
-import { ApiError, call, sendRequest } from "../../parts/api.js";
+import { ApiError, requestJson, sendRequest } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { SMALL, chunksOf } from "./cutter.js";
 
@@ -83,7 +83,7 @@ export async function deliver(files, folders, options) {
  * @returns {Promise<{files: {path: string, version: string, conflict: boolean}[]}>}
  */
 const commitFiles = (body, key, signal) =>
-  call("POST", "/blobs/commit", { json: body, signal, headers: { "Idempotency-Key": key } });
+  requestJson("POST", "/blobs/commit", { json: body, signal, headers: { "Idempotency-Key": key } });
 
 /**
  * Sends a segment for the node to chunk, unless the node already has its first chunk.
