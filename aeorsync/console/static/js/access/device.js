@@ -1,5 +1,5 @@
 /** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
-import { get } from "../parts/api.js";
+import { getJson } from "../parts/api.js";
 import { field, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
@@ -12,7 +12,7 @@ import { who } from "../session.js";
 /** @param {() => unknown} onFinished */
 export async function addDevice(onFinished) {
   /** @type {{items: {user_id: string, username: string}[]}} */
-  const { items: users } = await get("/auth/keys/users");
+  const { items: users } = await getJson("/auth/keys/users");
   const container = h("div", { class: "stack" });
   let stop = () => {};
   const picker = folderPicker("/");

@@ -1,5 +1,5 @@
 /** Dialogs for creating and editing API keys. */
-import { requestJson, get } from "../parts/api.js";
+import { requestJson, getJson } from "../parts/api.js";
 import { field, form } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { note } from "../parts/notices.js";
@@ -48,7 +48,7 @@ export const nameInput = () =>
 /** @param {() => unknown} onCreated @param {string} [userId] for whom, if that is known */
 export async function newKey(onCreated, userId) {
   /** @type {{items: {user_id: string, username: string}[]}} */
-  const { items: users } = await get("/auth/keys/users");
+  const { items: users } = await getJson("/auth/keys/users");
   const builder = ruleBuilder();
   const user = h(
     "select",

@@ -1,5 +1,5 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
-import { get } from "../parts/api.js";
+import { getJson } from "../parts/api.js";
 import { section, state, table } from "../parts/bits.js";
 import { h, refill, repeat } from "../parts/dom.js";
 import { gathered, listen } from "../parts/live.js";
@@ -17,12 +17,12 @@ export function placement(signal) {
   const container = h("div", { hidden: true });
   const refresh = async () => {
     /** @type {Placement} */
-    const placement = await get("/sync/placement", signal);
+    const placement = await getJson("/sync/placement", signal);
     const rules = placement.items.filter((rule) => rule.copies !== "all" || rule.zones.length);
     container.hidden = !rules.length && !placement.leaving.length;
     if (container.hidden) return;
     /** @type {{items: Work[]}} */
-    const { items } = await get("/sync/placement/nodes", signal);
+    const { items } = await getJson("/sync/placement/nodes", signal);
     const work = new Map(items.map((one) => [one.node_id, one]));
     const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
       h("strong", null, capital(nodeName(node, name))),

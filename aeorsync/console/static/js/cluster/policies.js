@@ -1,5 +1,5 @@
 /** Cluster-wide folder policies and node roles. */
-import { requestJson, get } from "../parts/api.js";
+import { requestJson, getJson } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
 import { ask, field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -56,7 +56,7 @@ export function policies(signal) {
   let nodes = [];
   const refresh = async () => {
     /** @type {{items: Policy[]}} */
-    const { items } = await get("/sync/policies", signal);
+    const { items } = await getJson("/sync/policies", signal);
     refill(
       container,
       items.length

@@ -3,7 +3,7 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { ApiError, at, encoded, get, sendRequest } from "../parts/api.js";
+import { ApiError, at, encoded, getJson, sendRequest } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
@@ -119,7 +119,7 @@ async function measureStore(store, snapshot, signal) {
   let after = "";
   while (after !== null) {
     /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
-    const page = await get(`${at(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
+    const page = await getJson(`${at(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
     for (const { path, size: bytes } of page.items) {
       if (path.startsWith(`${store}/.`)) continue; // encrypted names never contain a dot
       sum.files += 1;

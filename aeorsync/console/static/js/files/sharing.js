@@ -1,5 +1,5 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
-import { requestJson, get } from "../parts/api.js";
+import { requestJson, getJson } from "../parts/api.js";
 import { copy } from "../parts/clipboard.js";
 import { ask, copyable, field, form, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -118,7 +118,7 @@ function describeUrlReach(url) {
 /** Lists the active links to a path. @param {string} path @returns {Promise<Key[]>} */
 async function fetchActiveLinks(path) {
   /** @type {Key[]} */
-  const keys = who().is_root ? (await get("/auth/keys/admin")).items : await get("/auth/keys");
+  const keys = who().is_root ? (await getJson("/auth/keys/admin")).items : await getJson("/auth/keys");
   return keys.filter(({ public_link: link }) => link?.path === path && link.state !== "ended").reverse();
 }
 

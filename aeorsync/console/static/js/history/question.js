@@ -2,7 +2,7 @@
 import { may } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
-import { get } from "../parts/api.js";
+import { getJson } from "../parts/api.js";
 import { empty, heading, moment, section } from "../parts/bits.js";
 import { field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -59,8 +59,8 @@ export async function showQuestion(main, query, signal) {
   const draw = async () => {
     /** @type {[{items: DeletedEntry[], total: number}, {items: Entry[], next: string | null}]} */
     const [deleted, existing] = await Promise.all([
-      get(`/files/deleted?${new URLSearchParams({ path: "/", name, limit: String(MAX_RESULTS) })}`, signal),
-      get(`/files?${new URLSearchParams({ name, after: "", limit: String(MAX_RESULTS) })}`, signal),
+      getJson(`/files/deleted?${new URLSearchParams({ path: "/", name, limit: String(MAX_RESULTS) })}`, signal),
+      getJson(`/files?${new URLSearchParams({ name, after: "", limit: String(MAX_RESULTS) })}`, signal),
     ]);
     const all = [...deleted.items, ...existing.items];
     shown = new Set(all.map(({ path }) => path));

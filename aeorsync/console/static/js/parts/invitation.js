@@ -1,5 +1,5 @@
 /** Single-use invitation codes: shows the command to run and waits for the code to be used. */
-import { requestJson, get } from "./api.js";
+import { requestJson, getJson } from "./api.js";
 import { copyable } from "./dialogs.js";
 import { h } from "./dom.js";
 import { t } from "./texts.js";
@@ -30,7 +30,7 @@ export const waiting = (subject) => h("p", { class: "waits", role: "status" }, h
 export function follow({ code }, onFinished) {
   const timer = setInterval(async () => {
     /** @type {InvitationStatus | null} */
-    const status = await get(`/invitations/${code.split("-")[0]}`).catch(() => null);
+    const status = await getJson(`/invitations/${code.split("-")[0]}`).catch(() => null);
     if (!status || status.state === "open") return;
     clearInterval(timer);
     onFinished(status);

@@ -1,5 +1,5 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
-import { get } from "./api.js";
+import { getJson } from "./api.js";
 import { gathered, listen } from "./live.js";
 import { problem } from "./notices.js";
 
@@ -15,7 +15,7 @@ let latestConflicts = null;
 /** Starts tracking conflicts, refreshing on events. @param {AbortSignal} signal */
 export function follow(signal) {
   const refresh = async () => {
-    latestConflicts = /** @type {Waiting} */ (await get(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
+    latestConflicts = /** @type {Waiting} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
     for (const show of watchers) show(latestConflicts);
   };
   const scheduleRefresh = gathered(400, () => refresh().catch(problem));

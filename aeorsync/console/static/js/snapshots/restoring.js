@@ -1,7 +1,7 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { each } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
-import { requestJson, encoded, get } from "../parts/api.js";
+import { requestJson, encoded, getJson } from "../parts/api.js";
 import { ask } from "../parts/dialogs.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -49,7 +49,7 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
   const isPrivate = (/** @type {string} */ path) => skippedPrivate.some((root) => path === root || isIn(path, storeOf(root)));
   for (let after = /** @type {string | null} */ (""); after !== null; ) {
     /** @type {{items: {path: string}[], next: string | null}} */
-    const { items, next } = await get(`/versions/snapshots/${id}/changes?${new URLSearchParams({ after })}`);
+    const { items, next } = await getJson(`/versions/snapshots/${id}/changes?${new URLSearchParams({ after })}`);
     const touched = changed.find(([top]) => items.some(({ path }) => isIn(path, top) && !isPrivate(path)));
     if (touched) {
       location.hash = `#/snapshots/${encodeURIComponent(touched[1])}`;

@@ -1,5 +1,5 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
-import { encoded, get } from "../parts/api.js";
+import { encoded, getJson } from "../parts/api.js";
 import { empty, heading, section } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -22,7 +22,7 @@ const CHANGE_LABELS = /** @type {const} */ ([
 /** @param {HTMLElement} main @param {string} idOrName its id or name @param {AbortSignal} signal */
 export async function showSince(main, idOrName, signal) {
   /** @type {{items: Snapshot[]}} */
-  const { items } = await get("/versions/snapshots", signal);
+  const { items } = await getJson("/versions/snapshots", signal);
   const snapshot = items.find((item) => item.id === idOrName || item.name === idOrName);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
@@ -50,7 +50,7 @@ export async function showSince(main, idOrName, signal) {
   );
   const draw = async () => {
     /** @type {{items: Change[], next: string | null}} */
-    const { items: all, next } = await get(`/versions/snapshots/${id}/changes?limit=${MAX_CHANGES}`, signal);
+    const { items: all, next } = await getJson(`/versions/snapshots/${id}/changes?limit=${MAX_CHANGES}`, signal);
     // Omit a folder if a change inside it is listed.
     const folders = new Set(all.map(({ path }) => folderOf(path)));
     const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
