@@ -1,5 +1,5 @@
 /** Items that need a decision: conflicts, and files deleted while this node was offline. */
-import { encoded } from "./parts/api.js";
+import { encodePath } from "./parts/api.js";
 import { section } from "./parts/bits.js";
 import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
@@ -51,7 +51,7 @@ function describeAuthors(versions) {
 
 /** @param {import("./shapes.js").Conflict} conflict */
 function conflictRow({ path, versions }) {
-  const href = `#/conflicts${encoded(path)}`;
+  const href = `#/conflicts${encodePath(path)}`;
   const label = t`Compare the versions of ${nameOf(path)}`;
   return h(
     "li",

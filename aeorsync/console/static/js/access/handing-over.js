@@ -1,5 +1,5 @@
 /** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
-import { requestJson, encoded } from "../parts/api.js";
+import { requestJson, encodePath } from "../parts/api.js";
 import { copyable, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -92,7 +92,7 @@ async function syncInstructions(url, path) {
   const local = path === "/" ? "~/Files" : `~/${quoted(nameOf(path))}`;
   return [
     copyable(
-      `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encoded(path)}`)} --watch`,
+      `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encodePath(path)}`)} --watch`,
       t`Sync commands`,
     ),
     h("p", { class: "soft" }, t`The first command prompts for the key. The second keeps the folder in sync with the server.`),
@@ -102,7 +102,7 @@ async function syncInstructions(url, path) {
 
 /** @param {string} url @param {string} path @param {string} key */
 async function apiInstructions(url, path, key) {
-  const listing = `${url}/files${path === "/" ? "" : encoded(path)}/`;
+  const listing = `${url}/files${path === "/" ? "" : encodePath(path)}/`;
   return [
     copyable(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
     h("p", { class: "soft" }, t`This request lists the files. Any HTTP client can use the key in the same way.`),

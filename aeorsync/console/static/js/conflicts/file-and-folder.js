@@ -1,5 +1,5 @@
 /** A conflict between a file and a folder with the same name. Renaming the file keeps both. */
-import { at, encoded, getJson } from "../parts/api.js";
+import { at, encodePath, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
@@ -43,7 +43,7 @@ export async function fileAndFolder(conflict, signal) {
         "section",
         { class: "version right", "aria-label": t`The folder` },
         h("div", null, h("h3", null, t`The folder`), h("p", { class: "soft" }, inside + (total > MAX_LISTED_ITEMS ? "…" : ""))),
-        h("a", { class: "button", href: `#/files${encoded(path)}` }, t`Open`),
+        h("a", { class: "button", href: `#/files${encodePath(path)}` }, t`Open`),
       ),
     ),
   ];

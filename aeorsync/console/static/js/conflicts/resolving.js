@@ -1,6 +1,6 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
-import { ApiError, at, requestJson, encoded, sendRequest } from "../parts/api.js";
+import { ApiError, at, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
@@ -33,7 +33,7 @@ export async function undo(resolution) {
   const paths = Object.entries(resolution.versions);
   if (paths.length === 1) {
     const [[path, version]] = paths;
-    await requestJson("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
+    await requestJson("POST", `/sync/conflicts${encodePath(path)}`, { json: { undo: version } });
   } else {
     for (let from = 0; from < paths.length; from += MAX_PATHS_PER_REQUEST) {
       /** @type {{items: {resolved: boolean, error: string}[]}} */
@@ -52,7 +52,7 @@ export async function undo(resolution) {
 /** @param {Conflict} conflict @param {object} json */
 function postResolution({ path, etag }, json) {
   ours.add(path);
-  const url = `/sync/conflicts${encoded(path)}`;
+  const url = `/sync/conflicts${encodePath(path)}`;
   return requestJson("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
 }
 

@@ -1,5 +1,5 @@
 /** Shows short instructions for connecting other programs and systems to a folder over WebDAV. */
-import { encoded } from "../parts/api.js";
+import { encodePath } from "../parts/api.js";
 import { copyable, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -28,7 +28,7 @@ const windowsInstructions = (url) =>
 /** @param {string} path */
 export function showConnect(path) {
   const base = who().node_url || location.origin;
-  const url = `${base}/dav${path === "/" ? "" : encoded(path)}/`;
+  const url = `${base}/dav${path === "/" ? "" : encodePath(path)}/`;
   const container = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {
     const [text, description] = CLIENT_INSTRUCTIONS[at][1](url);

@@ -3,7 +3,7 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { ApiError, at, encoded, getJson, sendRequest } from "../parts/api.js";
+import { ApiError, at, encodePath, getJson, sendRequest } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
@@ -98,7 +98,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
  * @param {string} root @param {string | null} snapshot @param {AbortSignal} signal
  */
 export function privateFolder(root, snapshot, signal) {
-  const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encoded(root))} --private`;
+  const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = empty("lock", t`Private folder`, text, copyable(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
@@ -136,5 +136,5 @@ export const privateConflict = (root) =>
     "lock",
     t`In a private folder`,
     t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,
-    copyable(`aeorsync conflicts list ${quoted(location.origin + encoded(root))}`, t`Command to run`),
+    copyable(`aeorsync conflicts list ${quoted(location.origin + encodePath(root))}`, t`Command to run`),
   );

@@ -1,6 +1,6 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
-import { ApiError, at, requestJson, encoded, sendRequest } from "../parts/api.js";
+import { ApiError, at, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -18,7 +18,7 @@ import { pastOf } from "./past.js";
  */
 
 /** @param {string} path @param {{version: string} | {snapshot: string}} json */
-const postRestore = (path, json) => requestJson("POST", `/versions/restore${encoded(path)}`, { json });
+const postRestore = (path, json) => requestJson("POST", `/versions/restore${encodePath(path)}`, { json });
 
 /** Returns the entry at a path without following symlinks, or null if there is none. @param {string} path */
 async function fetchCurrentVersion(path) {
@@ -36,7 +36,7 @@ export async function takeBack({ path, version, before, hasResolved }) {
   const now = await fetchCurrentVersion(path);
   if (now?.version !== version)
     throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
-  if (hasResolved) await requestJson("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
+  if (hasResolved) await requestJson("POST", `/sync/conflicts${encodePath(path)}`, { json: { undo: version } });
   else if (before) await postRestore(path, before);
   else await requestJson("DELETE", at(path), { headers: { "If-Match": now.etag } });
 }

@@ -1,5 +1,5 @@
 /** A file's version history, comparing the selected version with the current one. */
-import { ApiError, encoded } from "../parts/api.js";
+import { ApiError, encodePath } from "../parts/api.js";
 import { empty, heading, moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -47,7 +47,7 @@ export async function showFile(main, path, selected, signal) {
       fileHistory.isInConflict &&
       h(
         "a",
-        { class: "hint", href: `#/conflicts${encoded(path)}` },
+        { class: "hint", href: `#/conflicts${encodePath(path)}` },
         icon("conflicts"),
         t`This file has a conflicting version. Compare versions`,
       );
@@ -65,7 +65,7 @@ export async function showFile(main, path, selected, signal) {
 /** @param {string} path @param {import("./past.js").Past} past */
 function historyHeading(path, { now, olds: previousVersions }) {
   const folder = folderOf(path);
-  const container = `#/files${folder === "/" ? "" : encoded(folder)}`;
+  const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? some(previousVersions.length, "previous version") : t`No previous versions`;
   return heading(
     visible(nameOf(path)),

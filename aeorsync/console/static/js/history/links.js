@@ -1,5 +1,5 @@
 /** URLs of the History page. */
-import { encoded } from "../parts/api.js";
+import { encodePath } from "../parts/api.js";
 
 /**
  * Links to a file's version history, optionally with one version selected.
@@ -7,10 +7,10 @@ import { encoded } from "../parts/api.js";
  * @param {string} path @param {string} [version]
  */
 export const historyLink = (path, version) =>
-  `#/history${encoded(path)}${version ? `?version=${encodeURIComponent(version)}` : ""}`;
+  `#/history${encodePath(path)}${version ? `?version=${encodeURIComponent(version)}` : ""}`;
 
 /** Links to a folder at a point in time, which defaults to yesterday. @param {string} path @param {number} [at] */
-export const momentLink = (path, at) => `#/history${path === "/" ? "" : encoded(path)}?at=${at ?? ""}`;
+export const momentLink = (path, at) => `#/history${path === "/" ? "" : encodePath(path)}?at=${at ?? ""}`;
 
 /** Links to a folder's timeline. @param {string} path */
-export const timelineLink = (path) => `#/history${path === "/" ? "" : encoded(path)}?timeline`;
+export const timelineLink = (path) => `#/history${path === "/" ? "" : encodePath(path)}?timeline`;

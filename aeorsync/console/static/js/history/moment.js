@@ -2,7 +2,7 @@
 import { forbidden } from "../files/actions.js";
 import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
-import { requestJson, encoded } from "../parts/api.js";
+import { requestJson, encodePath } from "../parts/api.js";
 import { empty, heading, section } from "../parts/bits.js";
 import { field } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -25,7 +25,7 @@ const CHANGE_LABELS = { back: t`will be restored`, older: t`will be reverted`, g
 
 /** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<RestoreResult>} */
 const postRestore = (path, json) =>
-  requestJson("POST", `/versions/restore${encoded(path)}`, { json }).catch((error) =>
+  requestJson("POST", `/versions/restore${encodePath(path)}`, { json }).catch((error) =>
     Promise.reject(who().is_root || json.dry_run ? error : forbidden(error)),
   );
 

@@ -1,6 +1,6 @@
 /** Lists a file's current version and all restorable versions. */
 import { personOf } from "../conflicts/names.js";
-import { encoded, getJson } from "../parts/api.js";
+import { encodePath, getJson } from "../parts/api.js";
 import { t } from "../parts/texts.js";
 import { snapshotName } from "../parts/words.js";
 
@@ -27,7 +27,7 @@ const MAX_VERSIONS = 1000;
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Past>} */
 export async function pastOf(path, signal) {
   /** @type {{history: Step[], kept: Kept[]}} */
-  const { history, kept } = await getJson(`/versions/history${encoded(path)}?limit=${MAX_VERSIONS}`, signal);
+  const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.
   const exists = history.length > 0 && history[0].change_type !== "deleted";
   const now = exists ? { ...fromHistoryEntry(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;

@@ -1,7 +1,7 @@
 /** A folder's timeline: when files changed, who changed them, and signs of damage. */
 import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
-import { ApiError, encoded, getJson } from "../parts/api.js";
+import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { empty, heading, moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -79,7 +79,7 @@ export async function showTimeline(main, path, signal) {
 /** @param {string} path @param {number | null} before @param {AbortSignal} signal @returns {Promise<TimelinePage>} */
 async function fetchTimelinePage(path, before, signal) {
   try {
-    return await getJson(`/versions/timeline${encoded(path)}${before === null ? "" : `?before=${before}`}`, signal);
+    return await getJson(`/versions/timeline${encodePath(path)}${before === null ? "" : `?before=${before}`}`, signal);
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return { entries: [], next: null };
     throw error;

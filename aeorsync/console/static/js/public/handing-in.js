@@ -1,5 +1,5 @@
 /** The page of an upload link. Each file is retried until the node has it, and is never stored twice. */
-import { encoded } from "../parts/api.js";
+import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { dropped } from "../parts/dropped.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -114,7 +114,7 @@ function createFileUpload(file, path) {
   const send = async () => {
     for (const pause of [...RETRY_DELAYS_S, 0]) {
       if (abortController.signal.aborted) return;
-      const { status, error } = await putWithProgress(HOME + encoded(path), file, id, abortController.signal, onProgress);
+      const { status, error } = await putWithProgress(HOME + encodePath(path), file, id, abortController.signal, onProgress);
       if (status === 201) return finish("");
       // A retry may succeed if there was no response or the node is busy.
       const isTransient = status === 0 || status === 429 || status === 503;

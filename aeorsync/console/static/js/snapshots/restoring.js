@@ -1,7 +1,7 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { each } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
-import { requestJson, encoded, getJson } from "../parts/api.js";
+import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { ask } from "../parts/dialogs.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -22,7 +22,7 @@ export async function restoreAll({ id, name, created_at: at }) {
 
 /** @param {Snapshot} snapshot @param {string} path */
 export async function restorePath({ id }, path) {
-  const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encoded(path)}`, { json: { id } });
+  const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { id } });
   const restoredText = changed > 1 ? t`Restored ${nameOf(path)} (${some(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
   const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(skippedPrivate);
   offerUndo(done, id, [[path, before]], skippedPrivate);
@@ -60,7 +60,7 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
   const done = await each(changed, ([path, name]) =>
     path === "/"
       ? requestJson("POST", "/versions/restore", { json: { name } })
-      : requestJson("POST", `/versions/restore${encoded(path)}`, { json: { snapshot: name } }),
+      : requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { snapshot: name } }),
   );
   if (done.length > 1) note(t`Reverted ${some(done.length, "item")}.`);
   else for (const [path] of done) note(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);

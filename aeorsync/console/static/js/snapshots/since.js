@@ -1,5 +1,5 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
-import { encoded, getJson } from "../parts/api.js";
+import { encodePath, getJson } from "../parts/api.js";
 import { empty, heading, section } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -118,7 +118,7 @@ const restoreButton = (snapshot, path, label) =>
 /** @param {Snapshot} snapshot @param {Change} change */
 function changeRow(snapshot, { path, entry_type, content_type, change_type: type }) {
   const name = nameOf(path);
-  const folder = `#/files${encoded(folderOf(path))}`;
+  const folder = `#/files${encodePath(folderOf(path))}`;
   const href = type === "deleted" ? `${folder}?at=${snapshot.id}` : `${folder}?show=${encodeURIComponent(name)}`;
   return h(
     "li",

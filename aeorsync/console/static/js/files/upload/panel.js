@@ -1,5 +1,5 @@
 /** The upload panel on every page: active, failed and previously unfinished uploads. */
-import { encoded } from "../../parts/api.js";
+import { encodePath } from "../../parts/api.js";
 import { bar } from "../../parts/bits.js";
 import { find, h } from "../../parts/dom.js";
 import { problem, say } from "../../parts/notices.js";
@@ -145,7 +145,7 @@ function renderPanel() {
   conflictWarning.hidden = !conflictPaths.length;
   conflictWarning.replaceChildren(
     t`Someone else wrote to the same path during the upload. Both versions are kept: `,
-    ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encoded(path)}` }, nameOf(path))),
+    ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, nameOf(path))),
   );
   unreadableWarning.hidden = !unreadablePaths.length;
   unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${list(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${count(unreadablePaths.length - 3)} more` : ""}.`;
