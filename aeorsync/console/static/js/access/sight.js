@@ -1,5 +1,5 @@
 /** Shows the files visible to a key, by querying the node with that key. */
-import { at, requestJson } from "../parts/api.js";
+import { fileUrl, requestJson } from "../parts/api.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
@@ -15,7 +15,7 @@ export async function sight(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
     /** @type {import("../shapes.js").Page} */
-    const { items, total } = await requestJson("GET", at(folder, { limit: MAX_ENTRIES }), { headers });
+    const { items, total } = await requestJson("GET", fileUrl(folder, { limit: MAX_ENTRIES }), { headers });
     refill(
       container,
       h("p", null, h("strong", null, folder === "/" ? t`Can ${permissionsText}` : folder)),

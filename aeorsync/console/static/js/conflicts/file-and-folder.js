@@ -1,5 +1,5 @@
 /** A conflict between a file and a folder with the same name. Renaming the file keeps both. */
-import { at, encodePath, getJson } from "../parts/api.js";
+import { fileUrl, encodePath, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
@@ -15,7 +15,7 @@ const MAX_LISTED_ITEMS = 4;
 export async function fileAndFolder(conflict, signal) {
   const { path, versions } = conflict;
   /** @type {import("../shapes.js").Page} */
-  const { items, total } = await getJson(`${at(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
+  const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
   const inside = t`Contains ${some(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
   return [

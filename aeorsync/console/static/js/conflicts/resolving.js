@@ -1,6 +1,6 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
-import { ApiError, at, requestJson, encodePath, sendRequest } from "../parts/api.js";
+import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
@@ -97,9 +97,9 @@ export async function keepBoth(conflict) {
 export async function combine({ path, etag, versions }, bytes) {
   const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   ours.add(path);
-  const response = await sendRequest("PUT", at(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
+  const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
   const stored = await response.json();
-  const now = (await sendRequest("HEAD", at(path))).headers;
+  const now = (await sendRequest("HEAD", fileUrl(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
   recordResolution(t`Merged both versions of ${visible(nameOf(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }

@@ -3,7 +3,7 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { ApiError, at, encodePath, getJson, sendRequest } from "../parts/api.js";
+import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
@@ -42,7 +42,7 @@ export async function rootsOf(paths, snapshot) {
 /** @param {string} root @param {string | null} [snapshot] */
 async function hasKdfFile(root, snapshot) {
   try {
-    return !!(await sendRequest("HEAD", at(keysOf(root), { snapshot })));
+    return !!(await sendRequest("HEAD", fileUrl(keysOf(root), { snapshot })));
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return false;
     throw error;
@@ -81,7 +81,7 @@ export async function withHalves(entries, snapshot) {
 
 /** @param {string} path @param {string | null} [snapshot] */
 export const isSignAt = (path, snapshot) =>
-  sendRequest("HEAD", at(path, { snapshot, nofollow: "true" })).then(
+  sendRequest("HEAD", fileUrl(path, { snapshot, nofollow: "true" })).then(
     ({ headers }) => isSign({ content_type: headers.get("Content-Type") }),
     (error) => (error instanceof ApiError && error.status === 404 ? false : Promise.reject(error)),
   );
@@ -119,7 +119,7 @@ async function measureStore(store, snapshot, signal) {
   let after = "";
   while (after !== null) {
     /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
-    const page = await getJson(`${at(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
+    const page = await getJson(`${fileUrl(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
     for (const { path, size: bytes } of page.items) {
       if (path.startsWith(`${store}/.`)) continue; // encrypted names never contain a dot
       sum.files += 1;

@@ -2,7 +2,7 @@
  * Thumbnails. The browser generates one when its row becomes visible and caches it by content hash until sign-out. The
  * node therefore never decodes untrusted images and stores no extra data.
  */
-import { at, sendRequest } from "../parts/api.js";
+import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { THUMBNAILS } from "../session.js";
 import { may } from "./actions.js";
@@ -67,7 +67,7 @@ async function loadThumbnail(hash, { path, etag }, snapshot) {
   /** @type {ArrayBuffer | undefined} */
   let bytes = await queryThumbnailCache((store) => store.get(hash));
   if (!bytes) {
-    const response = await sendRequest("GET", at(path, { snapshot }));
+    const response = await sendRequest("GET", fileUrl(path, { snapshot }));
     if (!response.headers.get("ETag")?.includes(etag)) throw new Error("another picture by now");
     bytes = await createThumbnail(await response.blob()).catch(() => new ArrayBuffer(0));
     if ((await queryThumbnailCache((store) => store.count())) >= CACHE_LIMITS.stored) await queryThumbnailCache((store) => store.clear());

@@ -1,5 +1,5 @@
 /** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
-import { at } from "../parts/api.js";
+import { fileUrl } from "../parts/api.js";
 import { open } from "../parts/dialogs.js";
 import { find, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -30,7 +30,7 @@ export function showPictures(entry, listing, onClosed) {
   title.after(h("button", { class: "quiet only-icon", "aria-label": t`Download`, onclick: save }, icon("download")));
   const adjacentImage = (/** @type {1 | -1} */ step) => listing.beside(entry.path, step, isPicture);
   const createImage = (/** @type {Entry} */ { path, name }) =>
-    h("img", { src: at(path, { snapshot }), alt: name, draggable: "false" });
+    h("img", { src: fileUrl(path, { snapshot }), alt: name, draggable: "false" });
 
   const draw = async () => {
     const image = createImage(entry);

@@ -4,7 +4,7 @@ import { pictures } from "../conflicts/pictures.js";
 import { textOf } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
 import { preview } from "../files/preview.js";
-import { at, sendRequest } from "../parts/api.js";
+import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { date, nameOf } from "../parts/words.js";
@@ -12,7 +12,7 @@ import { date, nameOf } from "../parts/words.js";
 /** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
 
 /** Returns the URL of a version's content. @param {string} path @param {Old} old */
-export const hrefOf = (path, { version, end }) => at(path, end === "now" ? {} : { version });
+export const hrefOf = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });
 
 /**
  * @param {string} path @param {Old} old
@@ -45,7 +45,7 @@ export async function beside(path, old, now, signal) {
 async function toConflictVersion(path, old, signal) {
   const href = hrefOf(path, old);
   const isLink = old.kind === "symlink" && old.end === "now";
-  const { headers } = await sendRequest("HEAD", isLink ? at(path, { nofollow: "true" }) : href, { signal });
+  const { headers } = await sendRequest("HEAD", isLink ? fileUrl(path, { nofollow: "true" }) : href, { signal });
   const target = headers.get("X-AeorDB-Link-Target");
   return {
     ...{ id: old.version, kind: old.kind, deleted: false, size: old.size, content_hash: old.hash, href },

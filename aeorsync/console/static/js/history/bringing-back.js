@@ -1,6 +1,6 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
-import { ApiError, at, requestJson, encodePath, sendRequest } from "../parts/api.js";
+import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -23,7 +23,7 @@ const postRestore = (path, json) => requestJson("POST", `/versions/restore${enco
 /** Returns the entry at a path without following symlinks, or null if there is none. @param {string} path */
 async function fetchCurrentVersion(path) {
   try {
-    const { headers } = await sendRequest("HEAD", at(path, { nofollow: "true" }));
+    const { headers } = await sendRequest("HEAD", fileUrl(path, { nofollow: "true" }));
     return { version: headers.get("X-AeorSync-Version") ?? "", etag: headers.get("ETag") ?? "" };
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return null;
@@ -38,7 +38,7 @@ export async function takeBack({ path, version, before, hasResolved }) {
     throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await requestJson("POST", `/sync/conflicts${encodePath(path)}`, { json: { undo: version } });
   else if (before) await postRestore(path, before);
-  else await requestJson("DELETE", at(path), { headers: { "If-Match": now.etag } });
+  else await requestJson("DELETE", fileUrl(path), { headers: { "If-Match": now.etag } });
 }
 
 /**
