@@ -1,5 +1,5 @@
 /** Shows a shared folder or file. */
-import { isAbort } from "../parts/api.js";
+import { isAbortError } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
@@ -56,7 +56,7 @@ function folderView(listing, names, signal) {
     items = sortEntries(listing.items);
     draw(Math.max(ROWS_PER_RENDER, rows.childElementCount));
   };
-  if (listing.next) finish().catch((error) => isAbort(error) || (summary.textContent = t`The list is incomplete. Reload the page.`));
+  if (listing.next) finish().catch((error) => isAbortError(error) || (summary.textContent = t`The list is incomplete. Reload the page.`));
   return [
     pageHeader(names, listing.title, summary, items.length ? t`Download all` : ""),
     items.length > SEARCH_FIELD_THRESHOLD && h("div", { class: "field" }, searchInput),

@@ -1,5 +1,5 @@
 /** The page of a public link or upload link. It relies only on its own URL. */
-import { ApiError, isAbort } from "../parts/api.js";
+import { ApiError, isAbortError } from "../parts/api.js";
 import { find, h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
@@ -26,7 +26,7 @@ async function showCurrentPath() {
     const content = listing.hand_in ? handIn(listing) : await looked(listing, names, signal);
     if (!signal.aborted) renderPage(content, t`Available until ${dayOf(listing.expires_at)}`);
   } catch (error) {
-    if (isAbort(error)) return;
+    if (isAbortError(error)) return;
     if (error instanceof ApiError && error.status === 401) renderPage([passwordForm()]);
     else showLinkError(error instanceof ApiError ? error.status : 0);
   } finally {

@@ -2,7 +2,7 @@
  * The upload queue. Small files are grouped into batches (parcels), a few of which are sent concurrently. Uploads
  * continue across pages and resume automatically after a connection failure.
  */
-import { isAbort } from "../../parts/api.js";
+import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { forbidden } from "../actions.js";
 import { SMALL } from "./cutter.js";
@@ -168,7 +168,7 @@ export class Queue {
         return done;
       } catch (error) {
         if (cancelSignal.aborted) throw error;
-        if (isAbort(error)) continue;
+        if (isAbortError(error)) continue;
         if (!TRANSIENT_STATUSES.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
         this.trouble = t`The node is not responding. The upload will resume automatically.`;
         this.onChanged();
