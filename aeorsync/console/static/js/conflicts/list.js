@@ -1,5 +1,5 @@
 /** The conflict list: folder filter, bulk actions and recently resolved conflicts. */
-import { moment } from "../parts/bits.js";
+import { relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
@@ -116,7 +116,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
             h(
               "div",
               null,
-              h("p", null, decision.text, h("small", null, moment(decision.at))),
+              h("p", null, decision.text, h("small", null, relativeTime(decision.at))),
               h("button", { class: "quiet strong", onclick: doing(() => undo(decision).finally(onChanged)) }, t`Undo`),
             ),
           ),
@@ -166,7 +166,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
       h("strong", { class: "clip" }, visible(nameOf(path))),
       h("small", { class: "clip" }, visible(folderOf(path))),
-      h("small", { class: "clip" }, moment(at), " · ", listed(people)),
+      h("small", { class: "clip" }, relativeTime(at), " · ", listed(people)),
     ),
     icon("next"),
   );

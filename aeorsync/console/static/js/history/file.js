@@ -1,6 +1,6 @@
 /** A file's version history, comparing the selected version with the current one. */
 import { ApiError, encodePath } from "../parts/api.js";
-import { empty, heading, moment } from "../parts/bits.js";
+import { empty, heading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -79,11 +79,11 @@ export function fate({ end, written, until, by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${list(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
-    end === "now" ? [moment(written)] : [],
+    end === "now" ? [relativeTime(written)] : [],
     end === "deleted" || !by ? [] : [by],
-    end === "replaced" ? [t`replaced `, moment(until)] : [],
-    end === "deleted" ? [t`deleted `, moment(until), by && t` by ${by}`] : [],
-    end === "given up" ? [t`discarded in a conflict `, moment(until)] : [],
+    end === "replaced" ? [t`replaced `, relativeTime(until)] : [],
+    end === "deleted" ? [t`deleted `, relativeTime(until), by && t` by ${by}`] : [],
+    end === "given up" ? [t`discarded in a conflict `, relativeTime(until)] : [],
     end === "in conflict" ? [t`in conflict with the current version`] : [],
     kept ? [kept] : [],
   ];
@@ -102,7 +102,7 @@ function versionRow(path, fileVersion, older, isShown) {
         ...{ class: "grow", href: historyLink(path, fileVersion.version), "data-key": fileVersion.version },
         "aria-current": isShown ? "true" : null,
       },
-      h("strong", null, fileVersion.end === "now" ? t`Current` : moment(fileVersion.written)),
+      h("strong", null, fileVersion.end === "now" ? t`Current` : relativeTime(fileVersion.written)),
       h("small", null, fate(fileVersion)),
     ),
     h(

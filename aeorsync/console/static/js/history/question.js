@@ -3,7 +3,7 @@ import { may } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
-import { empty, heading, moment, section } from "../parts/bits.js";
+import { empty, heading, relativeTime, section } from "../parts/bits.js";
 import { field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -119,7 +119,7 @@ async function resultRow(entry, day, signal) {
         "small",
         { class: "clip" },
         h("bdi", null, folderOf(path) === "/" ? t`All files` : folderOf(path)),
-        end < Infinity && [t` · deleted `, moment(end)],
+        end < Infinity && [t` · deleted `, relativeTime(end)],
       ),
       content,
     ),
@@ -157,7 +157,7 @@ function versionRow(path, old, canWrite) {
     h(
       "span",
       { class: "grow" },
-      moment(old.written),
+      relativeTime(old.written),
       h("small", null, `${size(old.size)} · `, old.end === "now" ? t`current version` : fate(old)),
     ),
     h(

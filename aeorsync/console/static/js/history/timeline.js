@@ -2,7 +2,7 @@
 import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
-import { empty, heading, moment } from "../parts/bits.js";
+import { empty, heading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -121,7 +121,7 @@ function timelineRow(path, entry) {
       "div",
       { class: "grow" },
       h("strong", null, describeChangeCounts(entry), " ", !!damage && h("span", { class: "tag bad" }, t`Possible damage`)),
-      h("small", null, moment(began), people.size > 0 && ` · ${list([...people])}`),
+      h("small", null, relativeTime(began), people.size > 0 && ` · ${list([...people])}`),
       h("small", { class: "clip" }, h("bdi", null, names)),
       !!damage && h("small", null, DAMAGE_DESCRIPTIONS[damage]),
     ),

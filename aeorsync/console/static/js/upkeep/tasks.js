@@ -1,6 +1,6 @@
 /** Running and recent background tasks. */
 import { requestJson } from "../parts/api.js";
-import { bar, moment, state, table } from "../parts/bits.js";
+import { bar, relativeTime, state, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -41,7 +41,7 @@ function taskRow(task) {
     : (task.error ?? outcome(task.result));
   return [
     [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
-    moment(task.completed_at ?? task.started_at ?? task.created_at),
+    relativeTime(task.completed_at ?? task.started_at ?? task.created_at),
     [
       state(...(STATUS_BADGES[task.status] ?? ["off", task.status])),
       isRunning && bar(t`Progress of ${name}`, task.progress ?? null),
