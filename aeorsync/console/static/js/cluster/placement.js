@@ -1,6 +1,6 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
-import { section, state, table } from "../parts/bits.js";
+import { section, statusBadge, table } from "../parts/bits.js";
 import { h, refill, repeat } from "../parts/dom.js";
 import { gathered, listen } from "../parts/live.js";
 import { capital, nodeName } from "../parts/nodes.js";
@@ -46,21 +46,21 @@ function describeStoredShare({ folders, nodes, partitions }, node) {
 
 /** @param {Work | undefined} work @param {boolean} isReplaced */
 function placementStatusCell(work, isReplaced) {
-  if (isReplaced) return [state("bad", t`Offline`), detailText(t`Other nodes now store its copies.`)];
-  if (!work) return [state("off", t`No response`)];
+  if (isReplaced) return [statusBadge("bad", t`Offline`), detailText(t`Other nodes now store its copies.`)];
+  if (!work) return [statusBadge("off", t`No response`)];
   const { moves, leaving } = work;
   if (leaving.done && leaving.deleted)
-    return [state("bad", t`Leaving`), detailText(t`Some deleted files or previous versions exist only on this node.`)];
-  if (leaving.done) return [state("good", t`Safe to shut down`)];
+    return [statusBadge("bad", t`Leaving`), detailText(t`Some deleted files or previous versions exist only on this node.`)];
+  if (leaving.done) return [statusBadge("good", t`Safe to shut down`)];
   if (leaving.leaving) {
     const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) left to transfer.` : "";
-    return [state("waiting", t`Leaving`), detailText(leaving.problem ? `${capital(leaving.problem)}.` : left)];
+    return [statusBadge("waiting", t`Leaving`), detailText(leaving.problem ? `${capital(leaving.problem)}.` : left)];
   }
-  if (!moves.lacking) return [state("good", t`Up to date`)];
+  if (!moves.lacking) return [statusBadge("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
   const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
   const text = t`${some(moves.lacking, "file")} (${size(moves.lacking_bytes)}) to download${time}.`;
-  return [state(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capital(moves.problem)}.`)];
+  return [statusBadge(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capital(moves.problem)}.`)];
 }
 
 /** @param {string} text */

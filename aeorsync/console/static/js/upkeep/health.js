@@ -1,6 +1,6 @@
 /** Node health: status, causes, remedies and disk usage. */
 import { visible } from "../files/names.js";
-import { state } from "../parts/bits.js";
+import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
@@ -26,7 +26,7 @@ export function health(stats, tasks) {
       "header",
       null,
       h("h2", null, t`This node`),
-      reasons.length ? state(isFull ? "bad" : "waiting", t`Needs attention`) : state("good", t`Healthy`),
+      reasons.length ? statusBadge(isFull ? "bad" : "waiting", t`Needs attention`) : statusBadge("good", t`Healthy`),
     ),
     reasons.map(({ text, href, label }) =>
       h("p", { class: "hint" }, icon("alert"), h("span", null, text), href && h("a", { class: "button", href }, label)),

@@ -1,6 +1,6 @@
 /** Running and recent background tasks. */
 import { requestJson } from "../parts/api.js";
-import { bar, relativeTime, state, table } from "../parts/bits.js";
+import { bar, relativeTime, statusBadge, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -43,7 +43,7 @@ function taskRow(task) {
     [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
     relativeTime(task.completed_at ?? task.started_at ?? task.created_at),
     [
-      state(...(STATUS_BADGES[task.status] ?? ["off", task.status])),
+      statusBadge(...(STATUS_BADGES[task.status] ?? ["off", task.status])),
       isRunning && bar(t`Progress of ${name}`, task.progress ?? null),
       detail && h("small", null, detail),
     ],
