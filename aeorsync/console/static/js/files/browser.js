@@ -1,5 +1,5 @@
 /** Shows a folder or search results, and handles selection and actions. */
-import { empty } from "../parts/bits.js";
+import { emptyState } from "../parts/bits.js";
 import { h, refill, repeat } from "../parts/dom.js";
 import { listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
@@ -219,7 +219,7 @@ function eventAffectsFolder({ type, payload }, folder) {
 
 /** For a limited key, the node reports forbidden paths as missing. @param {BrowserLocation} here */
 const folderNotFoundView = ({ path, snapshot, link }) =>
-  empty(
+  emptyState(
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
     who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
@@ -230,7 +230,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
 /** @param {BrowserLocation} here @param {Listing} listing */
 const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingContents, indexed }) =>
   searchQuery
-    ? empty(
+    ? emptyState(
         "search",
         t`No results for “${searchQuery}”`,
         isSearchingContents && indexed < 1
@@ -239,7 +239,7 @@ const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingCon
         !snapshot &&
           h("a", { class: "button", href: `#/history?${new URLSearchParams({ name: searchQuery })}` }, t`Search deleted files`),
       )
-    : empty(
+    : emptyState(
         "files",
         t`This folder is empty`,
         snapshot ? t`This folder was empty at that time.` : t`Drop files or folders anywhere on this page to upload them.`,

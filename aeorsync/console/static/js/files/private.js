@@ -4,7 +4,7 @@
  * served by the node, which must not learn the passphrase.
  */
 import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
-import { empty } from "../parts/bits.js";
+import { emptyState } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -100,7 +100,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
 export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
-  const card = empty("lock", t`Private folder`, text, copyable(command, t`Command to run`));
+  const card = emptyState("lock", t`Private folder`, text, copyable(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
   // A key may have access to the marker file but not to the store.
@@ -132,7 +132,7 @@ async function measureStore(store, snapshot, signal) {
 
 /** Builds the placeholder shown instead of the conflicting versions of a file in a store. @param {string} root */
 export const privateConflict = (root) =>
-  empty(
+  emptyState(
     "lock",
     t`In a private folder`,
     t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,

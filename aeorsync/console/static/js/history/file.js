@@ -1,6 +1,6 @@
 /** A file's version history, comparing the selected version with the current one. */
 import { ApiError, encodePath } from "../parts/api.js";
-import { empty, heading, relativeTime } from "../parts/bits.js";
+import { emptyState, heading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -27,7 +27,7 @@ export async function showFile(main, path, selected, signal) {
       throw error;
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
-    if (!fileHistory) return refill(main, empty("history", t`No history found`, t`No file is known at ${path}.`, back));
+    if (!fileHistory) return refill(main, emptyState("history", t`No history found`, t`No file is known at ${path}.`, back));
     const { now, olds: previousVersions, isCut: isTruncated } = fileHistory;
     const all = now ? [now, ...previousVersions] : previousVersions;
     const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? now;

@@ -3,7 +3,7 @@ import { forbidden } from "../files/actions.js";
 import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
-import { empty, heading, section } from "../parts/bits.js";
+import { emptyState, heading, section } from "../parts/bits.js";
 import { field } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -74,16 +74,16 @@ function listFirstNames(paths, total) {
 /** @param {string} path @param {number} at @param {RestoreResult} then */
 function restorePreview(path, at, { changed, changes, unknown, stays: unrestoredCount, earliest, private: skippedPrivate = [] }) {
   const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
-  if (root) return [empty("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
+  if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
     const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
-    return [empty("history", t`No files yet`, t`The first files were added ${spoken(earliest)}.`, later)];
+    return [emptyState("history", t`No files yet`, t`The first files were added ${spoken(earliest)}.`, later)];
   }
   const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
   const warning = `${unknown.length ? text : ""}${stayed(skippedPrivate)}`;
   const warningElement = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
   const same = skippedPrivate.length ? "" : t`All files with a version from that time already match it.`;
-  if (!changed) return [warningElement, empty("check", t`Nothing to restore`, same)];
+  if (!changed) return [warningElement, emptyState("check", t`Nothing to restore`, same)];
   // Omit a folder if a change inside it is listed.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
   const rows = changes.filter((change) => !folders.has(change.path)).map(changeRow);

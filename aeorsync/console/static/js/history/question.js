@@ -3,7 +3,7 @@ import { may } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
-import { empty, heading, relativeTime, section } from "../parts/bits.js";
+import { emptyState, heading, relativeTime, section } from "../parts/bits.js";
 import { field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -78,7 +78,7 @@ export async function showQuestion(main, query, signal) {
       h("p", { class: "unseen", role: "status" }, some(all.length, "match", "matches")),
       group(t`Deleted`, rows.slice(0, deleted.items.length), deleted.total > MAX_RESULTS),
       group(t`Existing files`, rows.slice(deleted.items.length), !!existing.next),
-      !all.length && empty("search", t`No results for “${name}”`, NO_RESULTS_HINT),
+      !all.length && emptyState("search", t`No results for “${name}”`, NO_RESULTS_HINT),
     );
   };
   const scheduleRefresh = gathered(500, () => draw().catch(problem));

@@ -2,7 +2,7 @@
 import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
-import { empty, heading, relativeTime } from "../parts/bits.js";
+import { emptyState, heading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -88,7 +88,7 @@ async function fetchTimelinePage(path, before, signal) {
 
 /** @param {string} path @param {TimelinePage} page @param {(event: Event) => unknown} loadEarlier */
 function timelineView(path, { entries, next }, loadEarlier) {
-  if (!entries.length) return [empty("history", t`No changes`, t`No changes have been recorded for this folder.`)];
+  if (!entries.length) return [emptyState("history", t`No changes`, t`No changes have been recorded for this folder.`)];
   const rows = entries.map((entry) => timelineRow(path, entry));
   return [
     h("section", { class: "card", "aria-label": t`Timeline` }, h("ul", { class: "lines timeline" }, rows)),

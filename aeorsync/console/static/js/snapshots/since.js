@@ -1,6 +1,6 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
 import { encodePath, getJson } from "../parts/api.js";
-import { empty, heading, section } from "../parts/bits.js";
+import { emptyState, heading, section } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -26,7 +26,7 @@ export async function showSince(main, idOrName, signal) {
   const snapshot = items.find((item) => item.id === idOrName || item.name === idOrName);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
-    return refill(main, empty("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
+    return refill(main, emptyState("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
   }
   const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
   const container = h("div");
@@ -73,7 +73,7 @@ function describeChangeCounts(changes) {
 
 /** @param {Snapshot} snapshot @param {Change[]} changes @param {boolean} hasMore */
 function changesView(snapshot, changes, hasMore) {
-  if (!changes.length) return [empty("check", t`No changes since this snapshot`, t`All files match the snapshot.`)];
+  if (!changes.length) return [emptyState("check", t`No changes since this snapshot`, t`All files match the snapshot.`)];
   const old = changes.filter(({ change_type: type }) => type !== "added");
   const added = changes.filter(({ change_type: type }) => type === "added");
   return [
