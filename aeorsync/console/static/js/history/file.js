@@ -1,6 +1,6 @@
 /** A file's version history, comparing the selected version with the current one. */
 import { ApiError, encodePath } from "../parts/api.js";
-import { emptyState, heading, relativeTime } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -67,7 +67,7 @@ function historyHeading(path, { now, olds: previousVersions }) {
   const folder = folderOf(path);
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? some(previousVersions.length, "previous version") : t`No previous versions`;
-  return heading(
+  return pageHeading(
     visible(nameOf(path)),
     [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],
     h("span", null, h("a", { href: container }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),

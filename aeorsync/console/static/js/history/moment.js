@@ -3,7 +3,7 @@ import { forbidden } from "../files/actions.js";
 import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
-import { emptyState, heading, section } from "../parts/bits.js";
+import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { field } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -44,7 +44,7 @@ export async function showMoment(main, path, requestedTime, signal) {
   const draw = async () => refill(container, ...restorePreview(path, at, await preview()));
   refill(
     main,
-    heading(
+    pageHeading(
       path === "/" ? t`All files as they were ${spoken(at)}` : t`${name} as it was ${spoken(at)}`,
       [h("a", { class: "button", href: timelineLink(path) }, icon("history"), t`Timeline`)],
       t`You can preview the changes before restoring.`,

@@ -3,7 +3,7 @@ import { may } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
-import { emptyState, heading, relativeTime, section } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
 import { field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -38,7 +38,7 @@ export async function showQuestion(main, query, signal) {
   const container = h("div");
   refill(
     main,
-    heading(
+    pageHeading(
       t`Find a lost file`,
       [h("button", { onclick: chooseFolder }, icon("files"), t`Restore a folder`)],
       t`Deleted files and previous versions are kept for a limited time.`,

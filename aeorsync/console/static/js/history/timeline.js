@@ -2,7 +2,7 @@
 import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
-import { emptyState, heading, relativeTime } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -42,7 +42,7 @@ export async function showTimeline(main, path, signal) {
   const container = h("div");
   refill(
     main,
-    heading(
+    pageHeading(
       path === "/" ? t`History of all files` : t`History of ${visible(nameOf(path))}`,
       [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
       t`Restoring undoes a change and all later changes. You will see a preview first.`,

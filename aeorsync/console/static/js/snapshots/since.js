@@ -1,6 +1,6 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
 import { encodePath, getJson } from "../parts/api.js";
-import { emptyState, heading, section } from "../parts/bits.js";
+import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -33,7 +33,7 @@ export async function showSince(main, idOrName, signal) {
   const summaryLine = h("span", null, t`Loading changes…`);
   refill(
     main,
-    heading(
+    pageHeading(
       t`Changes since “${name}”`,
       [
         h("a", { class: "button", href: `#/files?at=${id}` }, icon("files"), t`Browse`),
