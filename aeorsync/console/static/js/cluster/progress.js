@@ -1,5 +1,5 @@
 /** Shows the progress of a running sync. */
-import { bar } from "../parts/bits.js";
+import { progressBar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { count, long, nameOf, size, some } from "../parts/words.js";
@@ -27,7 +27,7 @@ export function progress(
   return h(
     "div",
     { class: "running" },
-    bar(direction === "push" ? t`Sending` : t`Receiving`, fraction),
+    progressBar(direction === "push" ? t`Sending` : t`Receiving`, fraction),
     h(
       "div",
       { class: "row" },

@@ -1,6 +1,6 @@
 /** Running and recent background tasks. */
 import { requestJson } from "../parts/api.js";
-import { bar, relativeTime, statusBadge, table } from "../parts/bits.js";
+import { progressBar, relativeTime, statusBadge, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -44,7 +44,7 @@ function taskRow(task) {
     relativeTime(task.completed_at ?? task.started_at ?? task.created_at),
     [
       statusBadge(...(STATUS_BADGES[task.status] ?? ["off", task.status])),
-      isRunning && bar(t`Progress of ${name}`, task.progress ?? null),
+      isRunning && progressBar(t`Progress of ${name}`, task.progress ?? null),
       detail && h("small", null, detail),
     ],
     isOpen(task) &&

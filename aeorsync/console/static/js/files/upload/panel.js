@@ -1,6 +1,6 @@
 /** The upload panel on every page: active, failed and previously unfinished uploads. */
 import { encodePath } from "../../parts/api.js";
-import { bar } from "../../parts/bits.js";
+import { progressBar } from "../../parts/bits.js";
 import { find, h } from "../../parts/dom.js";
 import { problem, say } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
@@ -98,7 +98,7 @@ function scheduleRender() {
 }
 
 const title = h("h2");
-const progress = bar(t`All uploads`, 0);
+const progress = progressBar(t`All uploads`, 0);
 const speedLine = h("p", { class: "soft" });
 const conflictWarning = h("p", { class: "hint" });
 const unreadableWarning = h("p", { class: "hint", role: "alert" });

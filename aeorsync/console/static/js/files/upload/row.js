@@ -1,5 +1,5 @@
 /** A row of the upload panel: one file, a batch of small files, or an unfinished upload. */
-import { bar } from "../../parts/bits.js";
+import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
@@ -23,7 +23,7 @@ export function parcelRow(batch, actions) {
   const more = files.length + folders.length - 1;
   const first = visible(nameOf(files[0]?.path ?? folders[0]));
   const name = more ? t`${first} and ${count(more)} more` : first;
-  const progress = state === "goes" ? bar(t`Upload of ${name}`, null) : null;
+  const progress = state === "goes" ? progressBar(t`Upload of ${name}`, null) : null;
   const line = h("small", { class: state === "failed" ? "refused" : "clip" });
   const update = () => {
     if (progress && all) progress.value = batch.sent / all;
