@@ -1,6 +1,6 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { requestJson, getJson } from "../parts/api.js";
-import { copy } from "../parts/clipboard.js";
+import { copyToClipboard } from "../parts/clipboard.js";
 import { ask, copyable, field, form, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -91,7 +91,7 @@ const dateInputValue = (daysAhead) => new Date(Date.now() + daysAhead * DAY_MS).
 /** @param {string} url @param {number} expiresAt @param {boolean} isUploadLink @param {boolean} isFolder @param {string} path @param {string[]} warnings */
 async function showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, warnings) {
   // Some browsers allow copying only during a click, so the URL also has its own Copy button.
-  const isCopied = await copy(url).then(() => true, () => false);
+  const isCopied = await copyToClipboard(url).then(() => true, () => false);
   const until = dayOf(expiresAt);
   const what = isUploadLink ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
   const linkList = h("div", { class: "made" });
@@ -131,7 +131,7 @@ function drawLinks(container, keys, isFolder) {
   const row = (/** @type {Key} */ key) => {
     const link = /** @type {PublicLink} */ (key.public_link);
     const copyUrl = async () => {
-      await copy(link.url ?? "");
+      await copyToClipboard(link.url ?? "");
       note(t`Copied.`);
     };
     return h(

@@ -2,7 +2,7 @@
 import { t } from "./texts.js";
 
 /** @param {string} text */
-export async function copy(text) {
+export async function copyToClipboard(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   // Elements outside an open dialog cannot be selected.
   const container = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body;
