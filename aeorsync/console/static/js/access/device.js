@@ -1,6 +1,6 @@
 /** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
 import { getJson } from "../parts/api.js";
-import { field, open } from "../parts/dialogs.js";
+import { field, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
 import { follow, instructions, invite, waiting } from "../parts/invitation.js";
@@ -59,5 +59,5 @@ export async function addDevice(onFinished) {
       h("footer", null, h("button", { class: "primary", type: "submit" }, t`Create code`)),
     ),
   );
-  const dialog = open(t`Add device`, () => [container], { wide: true, onclose: () => stop() });
+  const dialog = openDialog(t`Add device`, () => [container], { wide: true, onclose: () => stop() });
 }

@@ -1,6 +1,6 @@
 /** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
 import { requestJson, encodePath } from "../parts/api.js";
-import { copyable, open } from "../parts/dialogs.js";
+import { copyable, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
@@ -38,7 +38,7 @@ export function showKey(key, label, rules) {
         .then((fileBrowser) => visibleFiles.append(fileBrowser), problem),
     { once: true },
   );
-  open(
+  openDialog(
     t`The key “${label}” is ready`,
     (close) => [
       copyable(key, t`New API key`),

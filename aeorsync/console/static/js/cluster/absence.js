@@ -1,6 +1,6 @@
 /** Lets the user keep or delete files that other nodes deleted and forgot while this node was offline. */
 import { requestJson } from "../parts/api.js";
-import { open } from "../parts/dialogs.js";
+import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { CHANGED } from "../parts/nodes.js";
 import { doing, note } from "../parts/notices.js";
@@ -21,7 +21,7 @@ export const missed = ({ since, files }) =>
 export function askAboutAbsence(absence) {
   const { examples, files } = absence;
   const more = (files ?? 0) - examples.length;
-  open(
+  openDialog(
     t`Deleted while this node was offline`,
     (close) => {
       const decide = (/** @type {"keep" | "delete"} */ choice) =>

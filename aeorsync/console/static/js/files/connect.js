@@ -1,6 +1,6 @@
 /** Shows short instructions for connecting other programs and systems to a folder over WebDAV. */
 import { encodePath } from "../parts/api.js";
-import { copyable, open } from "../parts/dialogs.js";
+import { copyable, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
@@ -35,7 +35,7 @@ export function showConnect(path) {
     refill(container, copyable(text, t`Address or command`), h("p", { class: "soft" }, description));
   };
   choose(0);
-  open(
+  openDialog(
     t`Connect with WebDAV`,
     (close) => [
       h(

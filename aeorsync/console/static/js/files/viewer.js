@@ -1,6 +1,6 @@
 /** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
 import { fileUrl } from "../parts/api.js";
-import { open } from "../parts/dialogs.js";
+import { openDialog } from "../parts/dialogs.js";
 import { find, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { problem } from "../parts/notices.js";
@@ -23,7 +23,7 @@ export function showPictures(entry, listing, onClosed) {
     h("button", { class: `only-icon ${direction}`, "aria-label": label, onclick: () => navigate(step) }, icon(direction));
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
   const save = () => download([entry], snapshot).catch(problem);
-  const dialog = open("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
+  const dialog = openDialog("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
   const title = find("h2", dialog);
   dialog.classList.add("viewer");
   title.setAttribute("aria-live", "polite");

@@ -1,7 +1,7 @@
 /** Maintenance actions and their descriptions. */
 import { requestJson } from "../parts/api.js";
 import { section } from "../parts/bits.js";
-import { open } from "../parts/dialogs.js";
+import { openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note, problem } from "../parts/notices.js";
@@ -79,7 +79,7 @@ async function openGarbageCollectionDialog(start) {
   };
   purgeCheckbox.onchange = () => draw().catch(problem);
   await draw();
-  open(t`Free up space`, (close) => {
+  openDialog(t`Free up space`, (close) => {
     free.onclick = doing(() => start("gc", { deleted: purgeCheckbox.checked }).then(close));
     return [
       estimate,

@@ -1,6 +1,6 @@
 /** Checks for existing files, to skip identical ones and ask before replacing any. */
 import { requestJson } from "../../parts/api.js";
-import { open } from "../../parts/dialogs.js";
+import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
 import { date, folderOf, join, nameOf, noted, size, some } from "../../parts/words.js";
@@ -88,7 +88,7 @@ function askOverwriteChoice({ file, path }, old, remainingCount) {
     };
     const sizeAndDate = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
       h("dd", null, `${size(bytes)}${at ? `, ${date(at)}` : ""}`);
-    const dialog = open(
+    const dialog = openDialog(
       t`${visible(nameOf(path))} already exists`,
       () => [
         h(
