@@ -1,6 +1,6 @@
 /** Actions on a peer: sync, compare, stop, disconnect and remove. */
 import { requestJson } from "../parts/api.js";
-import { ask } from "../parts/dialogs.js";
+import { confirmDialog } from "../parts/dialogs.js";
 import { CHANGED, peerName } from "../parts/nodes.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -51,7 +51,7 @@ export async function stop(peer) {
 /** @param {Peer} peer */
 export async function unlink(peer) {
   const name = peerName(peer);
-  const isConfirmed = await ask({
+  const isConfirmed = await confirmDialog({
     title: t`Disconnect ${name}?`,
     text: t`Both nodes keep all their files, but will sync only through other nodes. You can reconnect them later.`,
     yes: t`Disconnect`,
@@ -66,7 +66,7 @@ export async function unlink(peer) {
 /** @param {Peer | Member} node */
 export async function remove(node) {
   const name = peerName(node);
-  const isConfirmed = await ask({
+  const isConfirmed = await confirmDialog({
     title: t`Remove ${name} permanently?`,
     text: t`Use this for a machine that is lost, sold or broken. All nodes will reject it, but its files are not erased. It can rejoin only as a new node with an empty data folder.`,
     yes: t`Remove permanently`,

@@ -1,7 +1,7 @@
 /** Cluster-wide folder policies and node roles. */
 import { requestJson, getJson } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
-import { ask, field, form } from "../parts/dialogs.js";
+import { confirmDialog, field, form } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { listen } from "../parts/live.js";
@@ -69,7 +69,7 @@ export function policies(signal) {
     const folder = policyFolder(policy.path);
     const remove = async () => {
       const text = t`The folder will inherit its parent's policy. Files are not changed.`;
-      if (!(await ask({ title: t`Remove the policy for ${folder}?`, text, yes: t`Remove` }))) return;
+      if (!(await confirmDialog({ title: t`Remove the policy for ${folder}?`, text, yes: t`Remove` }))) return;
       await requestJson("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await refresh();
     };

@@ -1,7 +1,7 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { requestJson, getJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { ask, copyable, field, form, openDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyable, field, form, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note } from "../parts/notices.js";
@@ -168,7 +168,7 @@ export function used(key, link) {
 /** @param {Key} key @returns {Promise<boolean>} whether somebody wanted it */
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
-  if (!(await ask({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
+  if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
   await requestJson("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
   return true;
 }

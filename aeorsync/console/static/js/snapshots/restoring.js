@@ -2,7 +2,7 @@
 import { each } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
-import { ask } from "../parts/dialogs.js";
+import { confirmDialog } from "../parts/dialogs.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -13,7 +13,7 @@ import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
 /** @param {Snapshot} snapshot */
 export async function restoreAll({ id, name, created_at: at }) {
   const text = t`All files on all nodes will be restored as they were ${spoken(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
-  if (!(await ask({ title: t`Restore “${snapshotName(name)}”?`, text, yes: t`Restore all files` }))) return;
+  if (!(await confirmDialog({ title: t`Restore “${snapshotName(name)}”?`, text, yes: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
   const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(skippedPrivate);
