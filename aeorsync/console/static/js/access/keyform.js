@@ -1,6 +1,6 @@
 /** Dialogs for creating and editing API keys. */
 import { requestJson, getJson } from "../parts/api.js";
-import { field, form } from "../parts/dialogs.js";
+import { field, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -77,7 +77,7 @@ export async function newKey(onCreated, userId) {
   user.onchange = draw;
   fullAccess.onchange = draw;
   draw();
-  form(
+  openFormDialog(
     t`New key`,
     [
       field(t`Key name`, labelInput()),
@@ -113,7 +113,7 @@ export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, pub
   const isRoot = who().is_root;
   const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, h("option", { value: "" }, t`Until ${date(expiresAt)} (unchanged)`), lifetimeOptions());
-  form(
+  openFormDialog(
     t`Edit key`,
     [
       field(t`Key name`, labelInput(label ?? "")),

@@ -1,7 +1,7 @@
 /** Cluster-wide folder policies and node roles. */
 import { requestJson, getJson } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
-import { confirmDialog, field, form } from "../parts/dialogs.js";
+import { confirmDialog, field, openFormDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { listen } from "../parts/live.js";
@@ -93,7 +93,7 @@ export function policies(signal) {
     const writers = multiSelectField("writers", WRITER_OPTIONS, [t`Allowed nodes`, t`Select at least one node.`], new Map(nodes.map((node) => [String(node.node_id), peerName(node)])), policy?.writers?.map(String));
     const zones = multiSelectField("zones", ZONE_OPTIONS, [t`Allowed zones`, t`Select at least one zone.`], new Map(zoneNames.map((zone) => [zone, zone])), policy?.zones);
     const path = h("input", { name: "path", required: true, spellcheck: "false", placeholder: "/Photos", value: policy ? policyFolder(policy.path) : "", readonly: Boolean(policy) });
-    form(
+    openFormDialog(
       policy ? t`Policy for ${policyFolder(policy.path)}` : t`New folder policy`,
       [
         field(t`Folder`, path, t`Includes subfolders. Enter / for all files.`),
@@ -119,7 +119,7 @@ export function policies(signal) {
       checkbox(`replica ${node.node_id}`, t`Replica only`, node.replica_only),
       checkbox(`reject ${node.node_id}`, t`Rejects local writes`, node.reject_local_writes),
     ]);
-    form(
+    openFormDialog(
       t`Node roles`,
       [
         h("p", null, t`A replica-only node receives all files but sends none. A node that rejects local writes still receives changes from other nodes.`),

@@ -1,7 +1,7 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { requestJson, getJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { confirmDialog, copyable, field, form, openDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyable, field, openFormDialog, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note } from "../parts/notices.js";
@@ -46,7 +46,7 @@ export async function share({ path, name, entry_type: kind }) {
   };
   const linkList = h("div", { class: "made" });
   drawLinks(linkList, links, isFolder);
-  form(
+  openFormDialog(
     t`Share “${name}”`,
     [
       isFolder &&

@@ -4,7 +4,7 @@ import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
-import { field, form } from "../parts/dialogs.js";
+import { field, openFormDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -88,7 +88,7 @@ export async function showQuestion(main, query, signal) {
 
 function chooseFolder() {
   const picker = folderPicker("/");
-  form(t`Select a folder`, [picker.element], t`Show history`, async () => {
+  openFormDialog(t`Select a folder`, [picker.element], t`Show history`, async () => {
     location.hash = timelineLink(picker.path());
   });
 }
