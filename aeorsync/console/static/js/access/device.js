@@ -1,6 +1,6 @@
 /** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
 import { getJson } from "../parts/api.js";
-import { field, openDialog } from "../parts/dialogs.js";
+import { formField, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
 import { follow, instructions, invite, waiting } from "../parts/invitation.js";
@@ -55,7 +55,7 @@ export async function addDevice(onFinished) {
       "form",
       { onsubmit: submit },
       picker.element,
-      h("div", { class: "two" }, field(t`Access level`, accessSelect), users.length > 1 && field(t`User`, user)),
+      h("div", { class: "two" }, formField(t`Access level`, accessSelect), users.length > 1 && formField(t`User`, user)),
       h("footer", null, h("button", { class: "primary", type: "submit" }, t`Create code`)),
     ),
   );

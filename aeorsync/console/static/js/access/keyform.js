@@ -1,6 +1,6 @@
 /** Dialogs for creating and editing API keys. */
 import { requestJson, getJson } from "../parts/api.js";
-import { field, openFormDialog } from "../parts/dialogs.js";
+import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -57,7 +57,7 @@ export async function newKey(onCreated, userId) {
     who().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
   );
   const name = nameInput();
-  const usernameField = field(t`Username`, name, NAMES);
+  const usernameField = formField(t`Username`, name, NAMES);
   const lifetime = h("select", { name: "days" }, lifetimeOptions(DEFAULT_LIFETIME_DAYS));
   const fullAccess = h("input", { type: "checkbox", name: "whole", checked: !!userId });
   const fullAccessLabel = h("span");
@@ -80,8 +80,8 @@ export async function newKey(onCreated, userId) {
   openFormDialog(
     t`New key`,
     [
-      field(t`Key name`, labelInput()),
-      h("div", { class: "two" }, field(t`User`, user), field(t`Valid for`, lifetime)),
+      formField(t`Key name`, labelInput()),
+      h("div", { class: "two" }, formField(t`User`, user), formField(t`Valid for`, lifetime)),
       usernameField,
       fullAccessRow,
       builder.element,
@@ -116,8 +116,8 @@ export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, pub
   openFormDialog(
     t`Edit key`,
     [
-      field(t`Key name`, labelInput(label ?? "")),
-      isRoot && field(t`Valid for`, lifetime, t`Starting now.`),
+      formField(t`Key name`, labelInput(label ?? "")),
+      isRoot && formField(t`Valid for`, lifetime, t`Starting now.`),
       ...(editor?.parts ?? []),
     ],
     t`Save`,

@@ -1,7 +1,7 @@
 /** Cluster-wide folder policies and node roles. */
 import { requestJson, getJson } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
-import { confirmDialog, field, openFormDialog } from "../parts/dialogs.js";
+import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { listen } from "../parts/live.js";
@@ -96,13 +96,13 @@ export function policies(signal) {
     openFormDialog(
       policy ? t`Policy for ${policyFolder(policy.path)}` : t`New folder policy`,
       [
-        field(t`Folder`, path, t`Includes subfolders. Enter / for all files.`),
-        field(t`Writable on`, writers.input, t`Changes made on any other node stay on that node.`),
+        formField(t`Folder`, path, t`Includes subfolders. Enter / for all files.`),
+        formField(t`Writable on`, writers.input, t`Changes made on any other node stay on that node.`),
         writers.some,
-        field(t`Concurrent edits`, selectInput("conflicts", CONFLICT_OPTIONS, policy?.conflicts)),
-        field(t`Confirm a write once it reaches`, selectInput("consistency", CONSISTENCY_OPTIONS, policy?.consistency)),
-        field(t`Store file contents on`, selectInput("copies", COPY_COUNT_OPTIONS, policy?.copies?.toString()), t`Files stored on only one node are lost if its disk fails.`),
-        ...(zoneNames.length ? [field(t`Storage zones`, zones.input), zones.some] : []),
+        formField(t`Concurrent edits`, selectInput("conflicts", CONFLICT_OPTIONS, policy?.conflicts)),
+        formField(t`Confirm a write once it reaches`, selectInput("consistency", CONSISTENCY_OPTIONS, policy?.consistency)),
+        formField(t`Store file contents on`, selectInput("copies", COPY_COUNT_OPTIONS, policy?.copies?.toString()), t`Files stored on only one node are lost if its disk fails.`),
+        ...(zoneNames.length ? [formField(t`Storage zones`, zones.input), zones.some] : []),
       ],
       t`Save`,
       async (formData) => {

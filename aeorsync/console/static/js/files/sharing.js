@@ -1,7 +1,7 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { requestJson, getJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { confirmDialog, copyable, field, openFormDialog, openDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyable, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note } from "../parts/notices.js";
@@ -37,8 +37,8 @@ export async function share({ path, name, entry_type: kind }) {
   const password = h("input", { name: "password", placeholder: t`none`, maxlength: 256, autocomplete: "off" });
   const maxDownloads = h("input", { name: "downloads", type: "number", min: 1, placeholder: t`unlimited` });
   const space = h("input", { name: "space", type: "number", min: 1, value: 10 });
-  const downloadLimitField = field(t`Maximum downloads`, maxDownloads, t`A download limit disables previews, because a preview is also a download.`);
-  const sizeLimitField = field(t`Maximum size (GB)`, space);
+  const downloadLimitField = formField(t`Maximum downloads`, maxDownloads, t`A download limit disables previews, because a preview is also a download.`);
+  const sizeLimitField = formField(t`Maximum size (GB)`, space);
   sizeLimitField.hidden = true;
   const selectPurpose = (/** @type {boolean} */ isUploadLink) => () => {
     sizeLimitField.hidden = !isUploadLink;
@@ -57,8 +57,8 @@ export async function share({ path, name, entry_type: kind }) {
           purposeOption("look", t`View and download`, t`Everything in this folder, including files added later`, selectPurpose(false), true),
           purposeOption("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, selectPurpose(true)),
         ),
-      field(t`Page title`, title),
-      h("div", { class: "two" }, h("div", null, field(t`Expires`, lifetime), expiryDate), field(t`Password`, password)),
+      formField(t`Page title`, title),
+      h("div", { class: "two" }, h("div", null, formField(t`Expires`, lifetime), expiryDate), formField(t`Password`, password)),
       h("details", { class: "limits" }, h("summary", null, t`Limits`), downloadLimitField, sizeLimitField),
       linkList,
     ],

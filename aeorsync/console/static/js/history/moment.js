@@ -4,7 +4,7 @@ import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
-import { field } from "../parts/dialogs.js";
+import { formField } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -52,7 +52,7 @@ export async function showMoment(main, path, requestedTime, signal) {
     h(
       "form",
       { class: "card asked", onsubmit: choose },
-      field(t`Date and time`, when),
+      formField(t`Date and time`, when),
       h("button", { type: "submit" }, t`Preview restore`),
     ),
     container,

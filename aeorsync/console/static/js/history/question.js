@@ -4,7 +4,7 @@ import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
-import { field, openFormDialog } from "../parts/dialogs.js";
+import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
@@ -46,8 +46,8 @@ export async function showQuestion(main, query, signal) {
     h(
       "form",
       { class: "card asked", onsubmit: submit, role: "search" },
-      field(t`File name or part of it`, h("input", { name: "name", required: true, value: name, ...plain })),
-      field(t`Date (optional)`, h("input", { name: "day", type: "date", value: day, max: today })),
+      formField(t`File name or part of it`, h("input", { name: "name", required: true, value: name, ...plain })),
+      formField(t`Date (optional)`, h("input", { name: "day", type: "date", value: day, max: today })),
       h("button", { class: "primary", type: "submit" }, icon("search"), t`Search`),
     ),
     container,
