@@ -1,6 +1,6 @@
 /** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
 import { requestJson, encodePath } from "../parts/api.js";
-import { copyable, openDialog } from "../parts/dialogs.js";
+import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
@@ -41,7 +41,7 @@ export function showKey(key, label, rules) {
   openDialog(
     t`The key “${label}” is ready`,
     (close) => [
-      copyable(key, t`New API key`),
+      copyableText(key, t`New API key`),
       h(
         "p",
         { class: "hint" },
@@ -82,7 +82,7 @@ const loopbackWarning = () =>
 async function browserInstructions(headers) {
   const { url, expires_at: expiresAt } = await requestJson("POST", "/console/links", { headers });
   return [
-    copyable(url, t`Sign-in link`),
+    copyableText(url, t`Sign-in link`),
     h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(expiresAt)}. After that, sign in with the key.`),
   ];
 }
@@ -91,7 +91,7 @@ async function browserInstructions(headers) {
 async function syncInstructions(url, path) {
   const local = path === "/" ? "~/Files" : `~/${quoted(nameOf(path))}`;
   return [
-    copyable(
+    copyableText(
       `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encodePath(path)}`)} --watch`,
       t`Sync commands`,
     ),
@@ -104,7 +104,7 @@ async function syncInstructions(url, path) {
 async function apiInstructions(url, path, key) {
   const listing = `${url}/files${path === "/" ? "" : encodePath(path)}/`;
   return [
-    copyable(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
+    copyableText(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
     h("p", { class: "soft" }, t`This request lists the files. Any HTTP client can use the key in the same way.`),
   ];
 }

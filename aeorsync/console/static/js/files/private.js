@@ -5,7 +5,7 @@
  */
 import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
 import { emptyState } from "../parts/bits.js";
-import { copyable } from "../parts/dialogs.js";
+import { copyableText } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { list, nameOf, quoted, size, some } from "../parts/words.js";
@@ -100,7 +100,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
 export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
-  const card = emptyState("lock", t`Private folder`, text, copyable(command, t`Command to run`));
+  const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
   // A key may have access to the marker file but not to the store.
@@ -136,5 +136,5 @@ export const privateConflict = (root) =>
     "lock",
     t`In a private folder`,
     t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,
-    copyable(`aeorsync conflicts list ${quoted(location.origin + encodePath(root))}`, t`Command to run`),
+    copyableText(`aeorsync conflicts list ${quoted(location.origin + encodePath(root))}`, t`Command to run`),
   );

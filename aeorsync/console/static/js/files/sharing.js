@@ -1,7 +1,7 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { requestJson, getJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { confirmDialog, copyable, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyableText, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note } from "../parts/notices.js";
@@ -99,7 +99,7 @@ async function showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, war
   const page = h("a", { href: url, target: "_blank", rel: "noopener" }, t`Preview the shared page`);
   const scan = await qrCode(url, t`QR code for the link`, t`Or scan this code with a phone.`, h("br"), page);
   openDialog(isCopied ? t`Link copied` : t`Link created`, (close) => [
-    copyable(url, t`Public link`),
+    copyableText(url, t`Public link`),
     h("p", null, t`Anyone with this link can ${what} until ${until}. No account is needed.`),
     ...warnings.map((text) => h("p", { class: "hint" }, icon("alert"), text)),
     describeUrlReach(url) && h("p", { class: "hint" }, icon("alert"), t`The link works only ${describeUrlReach(url)}.`),

@@ -1,6 +1,6 @@
 /** Single-use invitation codes: shows the command to run and waits for the code to be used. */
 import { requestJson, getJson } from "./api.js";
-import { copyable } from "./dialogs.js";
+import { copyableText } from "./dialogs.js";
 import { h } from "./dom.js";
 import { t } from "./texts.js";
 
@@ -15,7 +15,7 @@ export const invite = (request) => requestJson("POST", "/invitations", { json: r
 /** @param {Invitation} made @param {string} introduction @param {string} [command] */
 export const instructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
   h("p", null, introduction),
-  copyable(command, t`Command to run`),
+  copyableText(command, t`Command to run`),
   h("p", { class: "soft" }, t`The code can be used once and expires at ${new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" })}.`),
 ];
 
