@@ -54,7 +54,7 @@ export async function unlink(peer) {
   const isConfirmed = await confirmDialog({
     title: t`Disconnect ${name}?`,
     text: t`Both nodes keep all their files, but will sync only through other nodes. You can reconnect them later.`,
-    yes: t`Disconnect`,
+    confirmLabel: t`Disconnect`,
     danger: true,
   });
   if (!isConfirmed) return;
@@ -69,7 +69,7 @@ export async function remove(node) {
   const isConfirmed = await confirmDialog({
     title: t`Remove ${name} permanently?`,
     text: t`Use this for a machine that is lost, sold or broken. All nodes will reject it, but its files are not erased. It can rejoin only as a new node with an empty data folder.`,
-    yes: t`Remove permanently`,
+    confirmLabel: t`Remove permanently`,
     danger: true,
   });
   if (!isConfirmed) return;

@@ -69,7 +69,7 @@ export function policies(signal) {
     const folder = policyFolder(policy.path);
     const remove = async () => {
       const text = t`The folder will inherit its parent's policy. Files are not changed.`;
-      if (!(await confirmDialog({ title: t`Remove the policy for ${folder}?`, text, yes: t`Remove` }))) return;
+      if (!(await confirmDialog({ title: t`Remove the policy for ${folder}?`, text, confirmLabel: t`Remove` }))) return;
       await requestJson("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await refresh();
     };

@@ -168,7 +168,7 @@ export function used(key, link) {
 /** @param {Key} key @returns {Promise<boolean>} whether somebody wanted it */
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
-  if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
+  if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, confirmLabel: t`Revoke`, danger: true }))) return false;
   await requestJson("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
   return true;
 }

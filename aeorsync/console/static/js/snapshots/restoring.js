@@ -13,7 +13,7 @@ import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
 /** @param {Snapshot} snapshot */
 export async function restoreAll({ id, name, created_at: at }) {
   const text = t`All files on all nodes will be restored as they were ${spoken(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
-  if (!(await confirmDialog({ title: t`Restore “${snapshotName(name)}”?`, text, yes: t`Restore all files` }))) return;
+  if (!(await confirmDialog({ title: t`Restore “${snapshotName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
   const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(skippedPrivate);
