@@ -108,7 +108,7 @@ function askOverwriteChoice({ file, path }, old, remainingCount) {
           h("button", { class: "primary", autofocus: true, onclick: choose("both") }, t`Keep both`),
         ),
       ],
-      { stays: true, onclose: () => resolve({ choice, isForAll: all.checked }) },
+      { survivesNavigation: true, onclose: () => resolve({ choice, isForAll: all.checked }) },
     );
   });
 }
