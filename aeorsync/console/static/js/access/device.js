@@ -1,7 +1,7 @@
 /** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
 import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
 import { follow, instructions, invite, waiting } from "../parts/invitation.js";
 import { doing, note } from "../parts/notices.js";
@@ -24,7 +24,7 @@ export async function addDevice(onFinished) {
   );
   const showInvitation = async () => {
     const invitation = await invite({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value });
-    refill(
+    replaceContent(
       container,
       ...instructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
       await qrCode(
@@ -48,7 +48,7 @@ export async function addDevice(onFinished) {
     event.preventDefault();
     return doing(showInvitation)(event);
   };
-  refill(
+  replaceContent(
     container,
     h("p", null, t`Each computer or phone gets its own key, limited to one folder.`),
     h(

@@ -1,6 +1,6 @@
 /** Shows the files visible to a key, by querying the node with that key. */
 import { fileUrl, requestJson } from "../parts/api.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -16,7 +16,7 @@ export async function sight(headers, permissionsText) {
   const open = async (/** @type {string} */ folder) => {
     /** @type {import("../shapes.js").Page} */
     const { items, total } = await requestJson("GET", fileUrl(folder, { limit: MAX_ENTRIES }), { headers });
-    refill(
+    replaceContent(
       container,
       h("p", null, h("strong", null, folder === "/" ? t`Can ${permissionsText}` : folder)),
       h(

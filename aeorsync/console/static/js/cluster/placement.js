@@ -1,7 +1,7 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
 import { section, statusBadge, table } from "../parts/bits.js";
-import { h, refill, repeat } from "../parts/dom.js";
+import { h, replaceContent, repeat } from "../parts/dom.js";
 import { gathered, listen } from "../parts/live.js";
 import { capital, nodeName } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
@@ -29,7 +29,7 @@ export function placement(signal) {
       list(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
       placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
-    refill(container, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
+    replaceContent(container, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
   };
   const scheduleRefresh = gathered(250, () => refresh().catch(problem));
   listen(signal, ({ type }) => /^(placement|reset)/.test(type) && scheduleRefresh());

@@ -2,7 +2,7 @@
 import { requestJson, getJson } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { listen } from "../parts/live.js";
 import { menuButton } from "../parts/menus.js";
@@ -57,7 +57,7 @@ export function policies(signal) {
   const refresh = async () => {
     /** @type {{items: Policy[]}} */
     const { items } = await getJson("/sync/policies", signal);
-    refill(
+    replaceContent(
       container,
       items.length
         ? table([t`Folder`, t`Writable on`, t`Concurrent edits`, t`Write quorum`, t`Stored on`, ""], items.map(row), t`Folder policies`)

@@ -1,6 +1,6 @@
 /** The conflict list: folder filter, bulk actions and recently resolved conflicts. */
 import { relativeTime } from "../parts/bits.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { doing } from "../parts/notices.js";
@@ -95,19 +95,19 @@ export function conflictList(folder, link, onChanged, isPrivate) {
       for (const gone of [...selected]) if (!shownItems.some(({ path }) => path === gone)) selected.delete(gone);
       const folders = countConflictsByFolder(items, folder);
       folderSelect.hidden = folders.length < 2;
-      refill(
+      replaceContent(
         folderSelect,
         h("option", { value: "", selected: !folder }, t`All folders (${count(items.length)})`),
         folders.map(([name, size]) =>
           h("option", { value: name, selected: name === folder }, `${visible(name)} (${count(size)})`),
         ),
       );
-      refill(
+      replaceContent(
         rows,
         shownItems.map((item) => conflictRow(item, item.path === shown, selected.has(item.path), link, isPrivate(item.path) ? null : choose)),
         !shownItems.length && items.length > 0 && h("li", { class: "soft" }, t`No conflicts remain in this folder.`),
       );
-      refill(
+      replaceContent(
         recentSection,
         decisions.length > 0 && h("h2", null, t`Recently resolved`),
         decisions

@@ -1,6 +1,6 @@
 /** Shows a folder or search results, and handles selection and actions. */
 import { emptyState } from "../parts/bits.js";
-import { h, refill, repeat } from "../parts/dom.js";
+import { h, replaceContent, repeat } from "../parts/dom.js";
 import { listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -119,7 +119,7 @@ export function browse(bar, container, current, signal) {
   const onLoaded = () => {
     const known = new Set(listing.isWhole ? listing.known().map((entry) => entry.path) : []);
     if (listing.isWhole) selection.drop(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
-    refill(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
+    replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
     const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
@@ -188,8 +188,8 @@ export function browse(bar, container, current, signal) {
  * @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {string} root @param {AbortSignal} signal
  */
 export function showStore(bar, container, current, root, signal) {
-  refill(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: storeOf(root) })));
-  refill(container, privateFolder(root, current.snapshot, signal));
+  replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: storeOf(root) })));
+  replaceContent(container, privateFolder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
 }
 

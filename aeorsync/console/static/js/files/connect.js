@@ -1,7 +1,7 @@
 /** Shows short instructions for connecting other programs and systems to a folder over WebDAV. */
 import { encodePath } from "../parts/api.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
@@ -32,7 +32,7 @@ export function showConnect(path) {
   const container = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {
     const [text, description] = CLIENT_INSTRUCTIONS[at][1](url);
-    refill(container, copyableText(text, t`Address or command`), h("p", { class: "soft" }, description));
+    replaceContent(container, copyableText(text, t`Address or command`), h("p", { class: "soft" }, description));
   };
   choose(0);
   openDialog(

@@ -2,7 +2,7 @@
 import { requestJson, getJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
 import { confirmDialog, copyableText, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
@@ -143,7 +143,7 @@ function drawLinks(container, keys, isFolder) {
     );
   };
   container.hidden = !keys.length;
-  refill(container, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
+  replaceContent(container, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
 }
 
 /**

@@ -1,7 +1,7 @@
 /** A file's version history, comparing the selected version with the current one. */
 import { ApiError, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { capital } from "../parts/nodes.js";
@@ -27,7 +27,7 @@ export async function showFile(main, path, selected, signal) {
       throw error;
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
-    if (!fileHistory) return refill(main, emptyState("history", t`No history found`, t`No file is known at ${path}.`, back));
+    if (!fileHistory) return replaceContent(main, emptyState("history", t`No history found`, t`No file is known at ${path}.`, back));
     const { now, olds: previousVersions, isCut: isTruncated } = fileHistory;
     const all = now ? [now, ...previousVersions] : previousVersions;
     const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? now;
@@ -51,7 +51,7 @@ export async function showFile(main, path, selected, signal) {
         icon("conflicts"),
         t`This file has a conflicting version. Compare versions`,
       );
-    refill(main, historyHeading(path, fileHistory), conflictLink, h("div", { class: `chooser${selected ? " one" : ""}` }, versions, body));
+    replaceContent(main, historyHeading(path, fileHistory), conflictLink, h("div", { class: `chooser${selected ? " one" : ""}` }, versions, body));
     if (savedScroll.path === path) versions.scrollTop = savedScroll.top;
   };
   const scheduleRefresh = gathered(200, () => draw().catch(problem));

@@ -5,7 +5,7 @@ import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { formField } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, note, problem } from "../parts/notices.js";
@@ -41,8 +41,8 @@ export async function showMoment(main, path, requestedTime, signal) {
     location.hash = momentLink(path, when.value === toDateTimeInputValue(at) ? at : new Date(when.value).getTime());
   };
   const preview = () => postRestore(path, { at, dry_run: true, check_content: true });
-  const draw = async () => refill(container, ...restorePreview(path, at, await preview()));
-  refill(
+  const draw = async () => replaceContent(container, ...restorePreview(path, at, await preview()));
+  replaceContent(
     main,
     pageHeading(
       path === "/" ? t`All files as they were ${spoken(at)}` : t`${name} as it was ${spoken(at)}`,

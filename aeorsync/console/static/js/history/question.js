@@ -5,7 +5,7 @@ import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
@@ -36,7 +36,7 @@ export async function showQuestion(main, query, signal) {
   const today = new Date().toLocaleDateString("sv"); // in the date input's format
   const plain = { autocomplete: "off", spellcheck: "false" };
   const container = h("div");
-  refill(
+  replaceContent(
     main,
     pageHeading(
       t`Find a lost file`,
@@ -73,7 +73,7 @@ export async function showQuestion(main, query, signal) {
         h("ul", { class: "lines missing" }, found),
         hasMore && h("p", { class: "soft" }, t`There are more results. Enter more of the name to narrow the search.`),
       );
-    refill(
+    replaceContent(
       container,
       h("p", { class: "unseen", role: "status" }, some(all.length, "match", "matches")),
       group(t`Deleted`, rows.slice(0, deleted.items.length), deleted.total > MAX_RESULTS),

@@ -3,7 +3,7 @@ import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
@@ -40,7 +40,7 @@ const REFRESH_MS = 2000;
 /** @param {HTMLElement} main @param {string} path @param {AbortSignal} signal */
 export async function showTimeline(main, path, signal) {
   const container = h("div");
-  refill(
+  replaceContent(
     main,
     pageHeading(
       path === "/" ? t`History of all files` : t`History of ${visible(nameOf(path))}`,
@@ -52,7 +52,7 @@ export async function showTimeline(main, path, signal) {
   /** @type {TimelinePage} */
   let shown = { entries: [], next: null };
   let isPaged = false;
-  const draw = () => refill(container, ...timelineView(path, shown, doing(loadEarlier)));
+  const draw = () => replaceContent(container, ...timelineView(path, shown, doing(loadEarlier)));
   const loadEarlier = async () => {
     isPaged = true;
     const { entries, next: before } = shown;

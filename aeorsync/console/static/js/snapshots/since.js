@@ -1,7 +1,7 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
 import { encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
@@ -26,12 +26,12 @@ export async function showSince(main, idOrName, signal) {
   const snapshot = items.find((item) => item.id === idOrName || item.name === idOrName);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
-    return refill(main, emptyState("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
+    return replaceContent(main, emptyState("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
   }
   const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
   const container = h("div");
   const summaryLine = h("span", null, t`Loading changes…`);
-  refill(
+  replaceContent(
     main,
     pageHeading(
       t`Changes since “${name}”`,
@@ -55,7 +55,7 @@ export async function showSince(main, idOrName, signal) {
     const folders = new Set(all.map(({ path }) => folderOf(path)));
     const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
     summaryLine.textContent = (next ? t`at least ` : "") + describeChangeCounts(changes);
-    refill(container, changesView(snapshot, changes, !!next));
+    replaceContent(container, changesView(snapshot, changes, !!next));
   };
   const scheduleRefresh = gathered(500, () => draw().catch(problem));
   listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());

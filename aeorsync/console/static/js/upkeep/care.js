@@ -2,7 +2,7 @@
 import { requestJson } from "../parts/api.js";
 import { section } from "../parts/bits.js";
 import { openDialog } from "../parts/dialogs.js";
-import { h, refill } from "../parts/dom.js";
+import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { doing, note, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -70,7 +70,7 @@ async function openGarbageCollectionDialog(start) {
   const draw = async () => {
     free.disabled = true;
     const { reclaimed_bytes: bytes, held_back: reason } = await dryRun(purgeCheckbox.checked);
-    refill(
+    replaceContent(
       estimate,
       bytes ? h("strong", null, t`${size(bytes)} can be freed.`) : t`There is no space to free right now.`,
       reason && ` ${reason}`,
