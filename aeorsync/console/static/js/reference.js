@@ -4,7 +4,7 @@
  * @typedef {import("./parts/dom.js").Child} Child
  * @typedef {Record<string, any>} Json a part of the document
  */
-import { find, h } from "./parts/dom.js";
+import { requireElement, h } from "./parts/dom.js";
 import { t } from "./parts/texts.js";
 
 const OPENAPI_URL = "/openapi.json";
@@ -92,9 +92,9 @@ function renderReference(api) {
 
 const response = await fetch(OPENAPI_URL).catch(() => null);
 if (response?.ok) {
-  find("main").append(...renderReference(await response.json()));
+  requireElement("main").append(...renderReference(await response.json()));
   // The browser tried to scroll to the URL fragment before its target existed.
   if (location.hash) location.replace(location.hash);
 } else {
-  find("main").append(h("p", { role: "alert" }, t`The node is not responding. Reload this page in a moment.`));
+  requireElement("main").append(h("p", { role: "alert" }, t`The node is not responding. Reload this page in a moment.`));
 }

@@ -1,7 +1,7 @@
 /** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
 import { fileUrl } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
-import { find, h } from "../parts/dom.js";
+import { requireElement, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -24,7 +24,7 @@ export function showPictures(entry, listing, onClosed) {
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
   const save = () => download([entry], snapshot).catch(problem);
   const dialog = openDialog("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
-  const title = find("h2", dialog);
+  const title = requireElement("h2", dialog);
   dialog.classList.add("viewer");
   title.setAttribute("aria-live", "polite");
   title.after(h("button", { class: "quiet only-icon", "aria-label": t`Download`, onclick: save }, icon("download")));

@@ -1,6 +1,6 @@
 /** The page of a public link or upload link. It relies only on its own URL. */
 import { ApiError, isAbortError } from "../parts/api.js";
-import { find, h, replaceContent } from "../parts/dom.js";
+import { requireElement, h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { dayOf } from "../parts/words.js";
@@ -37,7 +37,7 @@ async function showCurrentPath() {
 /** @param {import("../parts/dom.js").Child[]} content @param {string} [until] */
 function renderPage(content, until = "") {
   const logo = h("img", { src: "/s/-/icon.svg", alt: "", width: 18, height: 18 });
-  replaceContent(find("#main"), ...content, h("footer", null, logo, h("span", null, location.host), h("span", null, until)));
+  replaceContent(requireElement("#main"), ...content, h("footer", null, logo, h("span", null, location.host), h("span", null, until)));
 }
 
 /** Explains why the link cannot be shown. @param {number} status */

@@ -1,7 +1,7 @@
 /** The upload panel on every page: active, failed and previously unfinished uploads. */
 import { encodePath } from "../../parts/api.js";
 import { progressBar } from "../../parts/bits.js";
-import { find, h } from "../../parts/dom.js";
+import { requireElement, h } from "../../parts/dom.js";
 import { problem, say } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { count, list, nameOf, size, some } from "../../parts/words.js";
@@ -127,7 +127,7 @@ function renderPanel() {
   const isDone = !open.length && !preparationStatus;
   const left = reselectFiles ? unfinished() : [];
   if (!batches.length && !preparationStatus && !unchangedCount && !left.length && !unreadablePaths.length) return panel.remove();
-  if (!panel.isConnected) find("#uploads").append(panel);
+  if (!panel.isConnected) requireElement("#uploads").append(panel);
   const stored = countFiles(batches.filter(({ state }) => state === "done"));
   const hasFailures = batches.some(({ state }) => state === "failed");
   title.textContent =
