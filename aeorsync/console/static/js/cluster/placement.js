@@ -1,7 +1,7 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
 import { section, statusBadge, table } from "../parts/bits.js";
-import { h, replaceContent, repeat } from "../parts/dom.js";
+import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { gathered, listen } from "../parts/live.js";
 import { capital, nodeName } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
@@ -33,7 +33,7 @@ export function placement(signal) {
   };
   const scheduleRefresh = gathered(250, () => refresh().catch(problem));
   listen(signal, ({ type }) => /^(placement|reset)/.test(type) && scheduleRefresh());
-  repeat(POLL_INTERVAL_MS, signal, () => container.hidden || scheduleRefresh());
+  repeatWhileVisible(POLL_INTERVAL_MS, signal, () => container.hidden || scheduleRefresh());
   scheduleRefresh();
   return container;
 }

@@ -1,6 +1,6 @@
 /** Shows a folder or search results, and handles selection and actions. */
 import { emptyState } from "../parts/bits.js";
-import { h, replaceContent, repeat } from "../parts/dom.js";
+import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -158,7 +158,7 @@ export function browse(bar, container, current, signal) {
   const load = () => listing.load().then(restoreFocus, problem);
   load();
   // The first search makes the node index all file contents.
-  repeat(3000, signal, () => searchQuery && listing.indexed < 1 && load());
+  repeatWhileVisible(3000, signal, () => searchQuery && listing.indexed < 1 && load());
   let [timer, last] = [0, -Infinity];
   listen(signal, (nodeEvent) => {
     if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
