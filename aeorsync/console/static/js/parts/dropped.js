@@ -2,9 +2,9 @@
 import { join } from "./words.js";
 
 /**
- * @typedef {{file: File, path: string}} Found
+ * @typedef {{file: File, path: string}} LocalFile
  * @typedef {object} DroppedItems
- * @property {Found[]} files
+ * @property {LocalFile[]} files
  * @property {string[]} folders the empty ones
  * @property {string[]} unread what this device does not let the browser read
  */

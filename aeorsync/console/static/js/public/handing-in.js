@@ -8,7 +8,7 @@ import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { HOME } from "./link.js";
 
-/** @typedef {import("../parts/dropped.js").Found} Found */
+/** @typedef {import("../parts/dropped.js").LocalFile} LocalFile */
 
 const MAX_CONCURRENT_UPLOADS = 2;
 const RETRY_DELAYS_S = [1, 2, 5, 10, 20, 30];
@@ -33,7 +33,7 @@ export function handIn(listing) {
     }
     next();
   };
-  const enqueue = (/** @type {Found[]} */ files) => {
+  const enqueue = (/** @type {LocalFile[]} */ files) => {
     // A slash in the name would create subfolders.
     const folder = nameInput.value.trim().replaceAll("/", "-").replace(/^\.+/, "");
     for (const { file, path } of files) {
