@@ -6,7 +6,7 @@ import { join } from "./words.js";
  * @typedef {object} DroppedItems
  * @property {LocalFile[]} files
  * @property {string[]} folders the empty ones
- * @property {string[]} unread what this device does not let the browser read
+ * @property {string[]} unreadable what this device does not let the browser read
  */
 
 /**
@@ -20,7 +20,7 @@ export async function dropped(event, folder, onProgress) {
   // Get both synchronously, because the browser discards the dropped items after the first await.
   const sources = items.map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
   /** @type {DroppedItems} */
-  const found = { files: [], folders: [], unread: [] };
+  const found = { files: [], folders: [], unreadable: [] };
   for (const { entry, file } of sources) {
     if (entry) await collectEntry(entry, folder, found, onProgress);
     else if (file) found.files.push({ file, path: join(folder, file.name) });
@@ -38,7 +38,7 @@ async function collectEntry(entry, folder, found, onProgress) {
   try {
     await readEntry(entry, path, found, onProgress);
   } catch {
-    found.unread.push(path);
+    found.unreadable.push(path);
   }
 }
 

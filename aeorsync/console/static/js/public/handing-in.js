@@ -53,7 +53,7 @@ export function handIn(listing) {
   const drop = async (/** @type {DragEvent} */ event) => {
     event.preventDefault();
     area.classList.remove("over");
-    const { files, unread: unreadable } = await dropped(event, "/", () => {});
+    const { files, unreadable } = await dropped(event, "/", () => {});
     enqueue(files);
     if (unreadable.length) note(t`${some(unreadable.length, "file")} could not be read on this device.`);
   };
