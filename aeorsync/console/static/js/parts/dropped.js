@@ -15,7 +15,7 @@ import { join } from "./words.js";
  * @param {(found: number) => unknown} onProgress hears now and then how many there are so far
  * @returns {Promise<DroppedItems>}
  */
-export async function dropped(event, folder, onProgress) {
+export async function readDroppedItems(event, folder, onProgress) {
   const items = [...(event.dataTransfer?.items ?? [])].filter(({ kind }) => kind === "file");
   // Get both synchronously, because the browser discards the dropped items after the first await.
   const sources = items.map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));

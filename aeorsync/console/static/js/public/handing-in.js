@@ -1,7 +1,7 @@
 /** The page of an upload link. Each file is retried until the node has it, and is never stored twice. */
 import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
-import { dropped } from "../parts/dropped.js";
+import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { note, problem, say } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -53,7 +53,7 @@ export function handIn(listing) {
   const drop = async (/** @type {DragEvent} */ event) => {
     event.preventDefault();
     area.classList.remove("over");
-    const { files, unreadable } = await dropped(event, "/", () => {});
+    const { files, unreadable } = await readDroppedItems(event, "/", () => {});
     enqueue(files);
     if (unreadable.length) note(t`${some(unreadable.length, "file")} could not be read on this device.`);
   };
