@@ -1,7 +1,7 @@
 /** Shows the files visible to a key, by querying the node with that key. */
 import { fileUrl, requestJson } from "../parts/api.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf, some } from "../parts/words.js";
@@ -46,7 +46,7 @@ export async function sight(headers, permissionsText) {
       null,
       entry.entry_type === 3
         ? folderButton(entry.path, "files", entry.name)
-        : h("span", { class: "grow row" }, icon(iconOf(entry)), h("span", { class: "clip" }, entry.name)),
+        : h("span", { class: "grow row" }, icon(iconNameForEntry(entry)), h("span", { class: "clip" }, entry.name)),
     );
   await open("/");
   return container;

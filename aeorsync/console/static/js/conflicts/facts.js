@@ -1,6 +1,6 @@
 /** Shows metadata for versions that cannot be previewed. */
 import { h } from "../parts/dom.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { nameOf, size } from "../parts/words.js";
 import { preview } from "../files/preview.js";
@@ -15,7 +15,7 @@ export async function facts(path, sides, signal) {
   const summary = describeDifference(sides.map(({ version }) => version));
   if (!hasPreview) {
     const type = sides.find(({ version }) => version.href)?.version.content_type;
-    return [h("div", { class: "nothing" }, icon(iconOf({ entry_type: 2, content_type: type })), h("p", null, summary))];
+    return [h("div", { class: "nothing" }, icon(iconNameForEntry({ entry_type: 2, content_type: type })), h("p", null, summary))];
   }
   const views = await Promise.all(sides.map((side) => previewVersion(path, side, signal)));
   return [

@@ -6,7 +6,7 @@ import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -106,7 +106,7 @@ async function resultRow(entry, day, signal) {
   return h(
     "li",
     null,
-    icon(iconOf({ entry_type: type, content_type: "content_type" in entry ? entry.content_type : null })),
+    icon(iconNameForEntry({ entry_type: type, content_type: "content_type" in entry ? entry.content_type : null })),
     h(
       "div",
       { class: "grow" },

@@ -2,7 +2,7 @@
 import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { note, problem, say } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
@@ -93,7 +93,7 @@ function createFileUpload(file, path) {
   const sizeLabel = h("span", { class: "size" }, size(file.size));
   const name = h("span", { class: "grow" }, h("strong", { class: "clip", dir: "auto" }, file.name), bar);
   const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Cancel ${file.name}` }, icon("close"));
-  const element = h("li", null, icon(iconOf({ entry_type: 2, content_type: file.type })), name, sizeLabel, stop);
+  const element = h("li", null, icon(iconNameForEntry({ entry_type: 2, content_type: file.type })), name, sizeLabel, stop);
   // This id makes retries idempotent. `randomUUID` is unavailable without TLS.
   const id = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const abortController = new AbortController();

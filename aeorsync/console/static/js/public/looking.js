@@ -1,7 +1,7 @@
 /** Shows a shared folder or file. */
 import { isAbortError } from "../parts/api.js";
 import { h } from "../parts/dom.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, size, some } from "../parts/words.js";
@@ -78,7 +78,7 @@ function entryRow(item, names) {
   const { name, files, size: bytes } = item;
   const isFolder = item.entry_type === FOLDER_ENTRY_TYPE;
   const path = [...names, name];
-  const entryIcon = icon(iconOf(item));
+  const entryIcon = icon(iconNameForEntry(item));
   if (isFolder) entryIcon.classList.add("folder");
   return h(
     "li",

@@ -2,7 +2,7 @@
 import { encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon, iconOf } from "../parts/icons.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
 import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -123,7 +123,7 @@ function changeRow(snapshot, { path, entry_type, content_type, change_type: type
   return h(
     "li",
     null,
-    icon(iconOf({ entry_type, content_type })),
+    icon(iconNameForEntry({ entry_type, content_type })),
     h("a", { class: "grow", href }, h("strong", { class: "clip" }, name)),
     type !== "added" &&
       h("span", { class: type === "deleted" ? "tag bad" : "tag" }, type === "deleted" ? t`deleted` : t`modified`),
