@@ -10,7 +10,7 @@ import { t } from "./texts.js";
 const POLL_INTERVAL_MS = 2000;
 
 /** @param {object} request @returns {Promise<Invitation>} */
-export const invite = (request) => requestJson("POST", "/invitations", { json: request });
+export const createInvitation = (request) => requestJson("POST", "/invitations", { json: request });
 
 /** @param {Invitation} made @param {string} introduction @param {string} [command] */
 export const instructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
