@@ -3,7 +3,7 @@ import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
-import { follow, instructions, createInvitation, waiting } from "../parts/invitation.js";
+import { follow, invitationInstructions, createInvitation, waiting } from "../parts/invitation.js";
 import { doing, note } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
@@ -26,7 +26,7 @@ export async function addDevice(onFinished) {
     const invitation = await createInvitation({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value });
     replaceContent(
       container,
-      ...instructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
+      ...invitationInstructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
       await qrCode(
         `${invitation.url}/console/#sign-in=${invitation.code}`,
         t`QR code for a phone`,

@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 2000;
 export const createInvitation = (request) => requestJson("POST", "/invitations", { json: request });
 
 /** @param {Invitation} made @param {string} introduction @param {string} [command] */
-export const instructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
+export const invitationInstructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
   h("p", null, introduction),
   copyableText(command, t`Command to run`),
   h("p", { class: "soft" }, t`The code can be used once and expires at ${new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" })}.`),
