@@ -3,7 +3,7 @@ import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
-import { follow, invitationInstructions, createInvitation, waiting } from "../parts/invitation.js";
+import { follow, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
 import { doing, note } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
@@ -34,7 +34,7 @@ export async function addDevice(onFinished) {
         h("code", null, invitation.code),
         t` in the key field of the sign-in page.`,
       ),
-      waiting(t`the device`),
+      waitingIndicator(t`the device`),
     );
     if (!dialog.open) return;
     container.querySelector("button")?.focus();

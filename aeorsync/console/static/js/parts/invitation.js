@@ -20,7 +20,7 @@ export const invitationInstructions = ({ expires_at: expiresAt, command: default
 ];
 
 /** @param {string} subject */
-export const waiting = (subject) => h("p", { class: "waits", role: "status" }, h("i", { "aria-hidden": "true" }), t`Waiting for ${subject}…`);
+export const waitingIndicator = (subject) => h("p", { class: "waits", role: "status" }, h("i", { "aria-hidden": "true" }), t`Waiting for ${subject}…`);
 
 /**
  * Polls until the code is used or expires, and returns the means to stop polling.
