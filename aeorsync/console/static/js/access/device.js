@@ -3,7 +3,7 @@ import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
-import { follow, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
+import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
 import { doing, note } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
@@ -38,7 +38,7 @@ export async function addDevice(onFinished) {
     );
     if (!dialog.open) return;
     container.querySelector("button")?.focus();
-    stop = follow(invitation, ({ state, label }) => {
+    stop = pollInvitation(invitation, ({ state, label }) => {
       dialog.close();
       note(state === "used" ? t`“${label}” is connected. Revoke its key to remove its access.` : t`The code expired before it was used.`);
       onFinished();

@@ -27,7 +27,7 @@ export const waitingIndicator = (subject) => h("p", { class: "waits", role: "sta
  *
  * @param {Invitation} made @param {(status: InvitationStatus) => unknown} onFinished
  */
-export function follow({ code }, onFinished) {
+export function pollInvitation({ code }, onFinished) {
   const timer = setInterval(async () => {
     /** @type {InvitationStatus | null} */
     const status = await getJson(`/invitations/${code.split("-")[0]}`).catch(() => null);
