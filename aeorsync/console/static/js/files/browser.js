@@ -209,7 +209,7 @@ function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
   return now;
 }
 
-/** Whether an event affects a folder. @param {import("../parts/live.js").News} news @param {string} folder */
+/** Whether an event affects a folder. @param {import("../parts/live.js").NodeEvent} news @param {string} folder */
 function eventAffectsFolder({ type, payload }, folder) {
   if (/^(versions_restored|reset)$/.test(type)) return true;
   if (!/^(entries_|conflicts_)/.test(type)) return false;
