@@ -4,7 +4,7 @@ import { section, table } from "../parts/bits.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { listen } from "../parts/live.js";
+import { subscribeToEvents } from "../parts/live.js";
 import { menuButton } from "../parts/menus.js";
 import { CHANGED, peerName } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
@@ -138,7 +138,7 @@ export function policies(signal) {
     );
   };
   // Refresh when the number of copies is changed elsewhere.
-  listen(signal, ({ type }) => type === "placement_changed" && refresh().catch(problem));
+  subscribeToEvents(signal, ({ type }) => type === "placement_changed" && refresh().catch(problem));
   // The button stays hidden until the list of nodes has loaded.
   const add = h("button", { class: "quiet", hidden: true, onclick: () => edit() }, icon("plus"), t`Add policy`);
   const rolesButton = h("button", { class: "quiet", onclick: editRoles }, icon("upkeep"), t`Node roles`);

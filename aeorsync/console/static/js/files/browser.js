@@ -1,7 +1,7 @@
 /** Shows a folder or search results, and handles selection and actions. */
 import { emptyState } from "../parts/bits.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
-import { listen } from "../parts/live.js";
+import { subscribeToEvents } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf } from "../parts/words.js";
@@ -160,7 +160,7 @@ export function browse(bar, container, current, signal) {
   // The first search makes the node index all file contents.
   repeatWhileVisible(3000, signal, () => searchQuery && listing.indexed < 1 && load());
   let [timer, last] = [0, -Infinity];
-  listen(signal, (nodeEvent) => {
+  subscribeToEvents(signal, (nodeEvent) => {
     if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
     if (nodeEvent.type === "entries_deleted") {
       const deletedPaths = nodeEvent.payload.entries.map((/** @type {Entry} */ entry) => entry.path);

@@ -3,7 +3,7 @@ import { ApiError, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { gathered, listen } from "../parts/live.js";
+import { gathered, subscribeToEvents } from "../parts/live.js";
 import { capital } from "../parts/nodes.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -55,7 +55,7 @@ export async function showFile(main, path, selected, signal) {
     if (savedScroll.path === path) versions.scrollTop = savedScroll.top;
   };
   const scheduleRefresh = gathered(200, () => draw().catch(problem));
-  listen(signal, ({ type, payload }) => {
+  subscribeToEvents(signal, ({ type, payload }) => {
     const affectsFile = payload.entries?.some((/** @type {{path: string}} */ entry) => entry.path === path);
     if (affectsFile || /^(versions_|reset)/.test(type)) scheduleRefresh();
   });

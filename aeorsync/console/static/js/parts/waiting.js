@@ -1,6 +1,6 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
 import { getJson } from "./api.js";
-import { gathered, listen } from "./live.js";
+import { gathered, subscribeToEvents } from "./live.js";
 import { problem } from "./notices.js";
 
 /** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} Waiting */
@@ -19,7 +19,7 @@ export function follow(signal) {
     for (const show of watchers) show(latestConflicts);
   };
   const scheduleRefresh = gathered(400, () => refresh().catch(problem));
-  listen(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
+  subscribeToEvents(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
   refresh().catch(problem);
 }
 
