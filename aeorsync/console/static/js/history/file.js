@@ -3,7 +3,7 @@ import { ApiError, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { gathered, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capital } from "../parts/nodes.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -54,7 +54,7 @@ export async function showFile(main, path, selected, signal) {
     replaceContent(main, historyHeading(path, fileHistory), conflictLink, h("div", { class: `chooser${selected ? " one" : ""}` }, versions, body));
     if (savedScroll.path === path) versions.scrollTop = savedScroll.top;
   };
-  const scheduleRefresh = gathered(200, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(200, () => draw().catch(problem));
   subscribeToEvents(signal, ({ type, payload }) => {
     const affectsFile = payload.entries?.some((/** @type {{path: string}} */ entry) => entry.path === path);
     if (affectsFile || /^(versions_|reset)/.test(type)) scheduleRefresh();

@@ -7,7 +7,7 @@ import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { gathered, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { doing, note, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
@@ -57,7 +57,7 @@ export async function showMoment(main, path, requestedTime, signal) {
     ),
     container,
   );
-  const scheduleRefresh = gathered(500, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(500, () => draw().catch(problem));
   subscribeToEvents(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());
   await draw();
 }

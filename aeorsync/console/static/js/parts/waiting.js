@@ -1,6 +1,6 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
 import { getJson } from "./api.js";
-import { gathered, subscribeToEvents } from "./live.js";
+import { coalesceCalls, subscribeToEvents } from "./live.js";
 import { problem } from "./notices.js";
 
 /** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} Waiting */
@@ -18,7 +18,7 @@ export function follow(signal) {
     latestConflicts = /** @type {Waiting} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
     for (const show of watchers) show(latestConflicts);
   };
-  const scheduleRefresh = gathered(400, () => refresh().catch(problem));
+  const scheduleRefresh = coalesceCalls(400, () => refresh().catch(problem));
   subscribeToEvents(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
   refresh().catch(problem);
 }
