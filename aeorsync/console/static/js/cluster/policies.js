@@ -73,7 +73,7 @@ export function policies(signal) {
       await requestJson("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await refresh();
     };
-    /** @type {() => import("../parts/menus.js").Choice[]} */
+    /** @type {() => import("../parts/menus.js").MenuItem[]} */
     const menuItems = () => [
       { label: t`Edit`, icon: "upkeep", go: () => edit(policy) },
       { label: t`Remove`, icon: "trash", danger: true, go: () => remove() },

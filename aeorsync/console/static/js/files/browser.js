@@ -21,7 +21,7 @@ import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").Choice} Choice */
+/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
 /**
  * @typedef {object} BrowserLocation
  * @property {string} path
@@ -245,12 +245,12 @@ const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingCon
         snapshot ? t`This folder was empty at that time.` : t`Drop files or folders anywhere on this page to upload them.`,
       );
 
-/** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {BrowserLocation["link"]} link @returns {Choice[]} */
+/** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {BrowserLocation["link"]} link @returns {MenuItem[]} */
 function entryMenuItems(entry, snapshot, open, link) {
   const isFolder = entry.entry_type === 3;
   const isPlain = !snapshot && !isSign(entry);
   const details = () => (location.hash = link(folderOf(entry.path), { show: entry.name }));
-  /** @type {(Choice | false)[]} */
+  /** @type {(MenuItem | false)[]} */
   const menuItems = [
     { label: t`Open`, icon: "next", go: open },
     isFolder && { label: t`Details`, icon: "file", go: details },
