@@ -75,8 +75,8 @@ export function policies(signal) {
     };
     /** @type {() => import("../parts/menus.js").MenuItem[]} */
     const menuItems = () => [
-      { label: t`Edit`, icon: "upkeep", go: () => edit(policy) },
-      { label: t`Remove`, icon: "trash", danger: true, go: () => remove() },
+      { label: t`Edit`, icon: "upkeep", action: () => edit(policy) },
+      { label: t`Remove`, icon: "trash", danger: true, action: () => remove() },
     ];
     return [
       h("strong", null, folder),

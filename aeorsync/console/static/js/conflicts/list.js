@@ -69,8 +69,8 @@ export function conflictList(folder, link, onChanged, isPrivate) {
     openMenu(
       resolve.getBoundingClientRect(),
       [
-        { label: t`Keep both versions of each file`, icon: "copy", go: resolveWith(() => "both") },
-        { label: t`Keep the current versions`, icon: "check", go: resolveWith(({ versions }) => versions[0]) },
+        { label: t`Keep both versions of each file`, icon: "copy", action: resolveWith(() => "both") },
+        { label: t`Keep the current versions`, icon: "check", action: resolveWith(({ versions }) => versions[0]) },
         ...people.slice(0, MAX_AUTHOR_OPTIONS).map((name) => ({
           label: t`Keep the versions from ${name}`,
           icon: /** @type {const} */ ("access"),

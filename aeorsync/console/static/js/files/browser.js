@@ -252,30 +252,30 @@ function entryMenuItems(entry, snapshot, open, link) {
   const details = () => (location.hash = link(folderOf(entry.path), { show: entry.name }));
   /** @type {(MenuItem | false)[]} */
   const menuItems = [
-    { label: t`Open`, icon: "next", go: open },
-    isFolder && { label: t`Details`, icon: "file", go: details },
-    { label: t`Download`, icon: "download", go: () => download([entry], snapshot) },
+    { label: t`Open`, icon: "next", action: open },
+    isFolder && { label: t`Details`, icon: "file", action: details },
+    { label: t`Download`, icon: "download", action: () => download([entry], snapshot) },
     !!snapshot &&
       who().is_root && {
         label: t`Restore`,
         icon: "undo",
-        go: () => restoreFrom([entry], snapshot),
+        action: () => restoreFrom([entry], snapshot),
       },
     isPlain && {
       label: t`History`,
       icon: "history",
-      go: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
+      action: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
     },
-    isPlain && { label: t`Share`, icon: "link", go: () => share(entry) },
-    !snapshot && { label: t`Copy link`, icon: "copy", go: () => copyLink(entry) },
-    isPlain && may(entry, "u") && { label: t`Rename`, icon: "file", go: () => rename(entry) },
-    isPlain && may(entry, "u") && { label: t`Move`, icon: "files", go: () => moveAway([entry]) },
+    isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
+    !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyLink(entry) },
+    isPlain && may(entry, "u") && { label: t`Rename`, icon: "file", action: () => rename(entry) },
+    isPlain && may(entry, "u") && { label: t`Move`, icon: "files", action: () => moveAway([entry]) },
     !snapshot &&
       may(entry, "d") && {
         label: t`Delete`,
         icon: "trash",
         danger: true,
-        go: () => remove([entry]),
+        action: () => remove([entry]),
       },
   ];
   return menuItems.filter((choice) => choice !== false);
