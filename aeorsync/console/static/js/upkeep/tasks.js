@@ -9,7 +9,7 @@ import { jobName, outcome } from "./jobs.js";
 
 /** @typedef {import("../shapes.js").Task} Task */
 
-const STATUS_BADGES = /** @type {Record<string, [import("../parts/nodes.js").Tone, string]>} */ ({
+const STATUS_BADGES = /** @type {Record<string, [import("../parts/nodes.js").Severity, string]>} */ ({
   pending: ["waiting", t`Queued`],
   running: ["waiting", t`Running`],
   completed: ["good", t`Done`],
