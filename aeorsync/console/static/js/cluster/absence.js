@@ -2,7 +2,7 @@
 import { requestJson } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
-import { CHANGED } from "../parts/nodes.js";
+import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
 import { doing, note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, some } from "../parts/words.js";
@@ -33,7 +33,7 @@ export function askAboutAbsence(absence) {
               ? t`The files are kept and will be restored on all nodes.`
               : t`Deleted ${some(deleted, "file")} on this node. You can restore deleted files on the Files page.`,
           );
-          dispatchEvent(new Event(CHANGED));
+          dispatchEvent(new Event(PEERS_CHANGED_EVENT));
         });
       return [
         h("p", null, missed(absence)),

@@ -1,14 +1,14 @@
 /** Actions on a peer: sync, compare, stop, disconnect and remove. */
 import { requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
-import { CHANGED, peerName } from "../parts/nodes.js";
+import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */
 
-const notifyPeersChanged = () => dispatchEvent(new Event(CHANGED));
+const notifyPeersChanged = () => dispatchEvent(new Event(PEERS_CHANGED_EVENT));
 
 /** @param {"pull" | "push"} direction @param {Peer} [peer] all of them without */
 export async function exchange(direction, peer) {

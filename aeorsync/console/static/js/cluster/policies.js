@@ -6,7 +6,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { subscribeToEvents } from "../parts/live.js";
 import { menuButton } from "../parts/menus.js";
-import { CHANGED, peerName } from "../parts/nodes.js";
+import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 
@@ -132,7 +132,7 @@ export function policies(signal) {
           const changed = Object.entries(json).filter(([name, value]) => node[/** @type {"replica_only"} */ (name)] !== value);
           if (changed.length) await requestJson("PATCH", `/sync/members/${node.node_id}`, { json: Object.fromEntries(changed) });
         }
-        dispatchEvent(new Event(CHANGED));
+        dispatchEvent(new Event(PEERS_CHANGED_EVENT));
       },
       { wide: true },
     );
