@@ -3,7 +3,7 @@ import { requestJson, encodePath } from "../parts/api.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { isLocal } from "../parts/nodes.js";
+import { isLoopbackUrl } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, nameOf, quoted } from "../parts/words.js";
@@ -28,7 +28,7 @@ export function showKey(key, label, rules) {
     [t`Sync a folder`, async () => syncInstructions(url, path)],
     [t`From a program`, async () => apiInstructions(url, path, key)],
   ];
-  const choose = async (/** @type {number} */ optionIndex) => replaceContent(container, ...(await usageOptions[optionIndex][1]()), isLocal(url) && loopbackWarning());
+  const choose = async (/** @type {number} */ optionIndex) => replaceContent(container, ...(await usageOptions[optionIndex][1]()), isLoopbackUrl(url) && loopbackWarning());
   const visibleFiles = h("details", null, h("summary", null, t`Files visible to this key`));
   visibleFiles.addEventListener(
     "toggle",

@@ -3,7 +3,7 @@ import { encodePath } from "../parts/api.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { isLocal } from "../parts/nodes.js";
+import { isLoopbackUrl } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
 import { quoted } from "../parts/words.js";
 import { who } from "../session.js";
@@ -54,7 +54,7 @@ export function showConnect(path) {
         h("a", { href: "#/access", onclick: close }, t`create a key`),
         ".",
       ),
-      isLocal(url) &&
+      isLoopbackUrl(url) &&
         h(
           "p",
           { class: "hint" },
