@@ -3,7 +3,7 @@ import { getJson } from "../parts/api.js";
 import { section, statusBadge, table } from "../parts/bits.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { capital, nodeName } from "../parts/nodes.js";
+import { capitalize, nodeName } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { list, long, size, some } from "../parts/words.js";
@@ -25,7 +25,7 @@ export function placement(signal) {
     const { items } = await getJson("/sync/placement/nodes", signal);
     const work = new Map(items.map((one) => [one.node_id, one]));
     const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
-      h("strong", null, capital(nodeName(node, name))),
+      h("strong", null, capitalize(nodeName(node, name))),
       list(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
       placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
@@ -54,13 +54,13 @@ function placementStatusCell(work, isReplaced) {
   if (leaving.done) return [statusBadge("good", t`Safe to shut down`)];
   if (leaving.leaving) {
     const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) left to transfer.` : "";
-    return [statusBadge("waiting", t`Leaving`), detailText(leaving.problem ? `${capital(leaving.problem)}.` : left)];
+    return [statusBadge("waiting", t`Leaving`), detailText(leaving.problem ? `${capitalize(leaving.problem)}.` : left)];
   }
   if (!moves.lacking) return [statusBadge("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
   const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
   const text = t`${some(moves.lacking, "file")} (${size(moves.lacking_bytes)}) to download${time}.`;
-  return [statusBadge(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capital(moves.problem)}.`)];
+  return [statusBadge(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capitalize(moves.problem)}.`)];
 }
 
 /** @param {string} text */

@@ -1,5 +1,5 @@
 /** Names versions by author if that distinguishes them, otherwise by node or time. */
-import { capital } from "../parts/nodes.js";
+import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
 import { date } from "../parts/words.js";
 
@@ -30,7 +30,7 @@ export const nodeOf = (version) => recordProperName(version.node_name) ?? t`node
 export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
 
 /** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
-export const begun = (name) => (isProper(name) ? name : capital(name));
+export const begun = (name) => (isProper(name) ? name : capitalize(name));
 
 /** @param {Version[]} versions @returns {string[]} a name for each */
 export function namesOf(versions) {

@@ -4,7 +4,7 @@ import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { capital } from "../parts/nodes.js";
+import { capitalize } from "../parts/nodes.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
@@ -155,7 +155,7 @@ async function comparisonView(path, shown, now, signal) {
 
 /** @param {string} path @param {Old} fileVersion @param {"left" | "right" | ""} side */
 function versionCard(path, fileVersion, side) {
-  const title = fileVersion.end === "now" ? t`Current` : capital(date(fileVersion.written));
+  const title = fileVersion.end === "now" ? t`Current` : capitalize(date(fileVersion.written));
   const by = fileVersion.end === "deleted" ? "" : fileVersion.by;
   return h(
     "section",
