@@ -45,7 +45,7 @@ export async function stop(peer) {
     await requestJson("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
     notifyPeersChanged();
   };
-  note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, go: pause });
+  note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, run: pause });
 }
 
 /** @param {Peer} peer */

@@ -25,7 +25,7 @@ function recordResolution(text, versions) {
   if (!Object.keys(versions).length) return note(text);
   decisions.unshift(resolution);
   retain("decisions", decisions);
-  note(text, { label: t`Undo`, go: () => undo(resolution) });
+  note(text, { label: t`Undo`, run: () => undo(resolution) });
 }
 
 /** @param {Resolution} resolution */
