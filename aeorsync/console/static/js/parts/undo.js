@@ -45,5 +45,5 @@ export function offerAgain() {
 function showUndoNotice({ text, module, name, given: args, at }) {
   const clearOffer = () => recall("undo")?.at === at && retain("undo", null);
   const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(problem));
-  note(text, { label: t`Undo`, run: runUndo, declined: clearOffer });
+  note(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
 }
