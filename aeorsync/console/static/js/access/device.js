@@ -4,7 +4,7 @@ import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
 import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
-import { doing, note } from "../parts/notices.js";
+import { doing, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { who } from "../session.js";
@@ -40,7 +40,7 @@ export async function addDevice(onFinished) {
     container.querySelector("button")?.focus();
     stop = pollInvitation(invitation, ({ state, label }) => {
       dialog.close();
-      note(state === "used" ? t`“${label}” is connected. Revoke its key to remove its access.` : t`The code expired before it was used.`);
+      showNotice(state === "used" ? t`“${label}” is connected. Revoke its key to remove its access.` : t`The code expired before it was used.`);
       onFinished();
     });
   };

@@ -2,7 +2,7 @@
 import { requestJson, getJson } from "../parts/api.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
-import { note } from "../parts/notices.js";
+import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date } from "../parts/words.js";
 import { who } from "../session.js";
@@ -128,7 +128,7 @@ export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, pub
         ...editor?.change(),
       };
       await requestJson("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
-      note(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
+      showNotice(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
       await onChanged();
     },
     { wide: isRoot },

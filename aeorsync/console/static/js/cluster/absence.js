@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
-import { doing, note } from "../parts/notices.js";
+import { doing, showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, some } from "../parts/words.js";
 
@@ -28,7 +28,7 @@ export function askAboutAbsence(absence) {
         doing(async () => {
           const { deleted } = await requestJson("POST", "/sync/absence", { json: { files: choice } });
           close();
-          note(
+          showNotice(
             choice === "keep"
               ? t`The files are kept and will be restored on all nodes.`
               : t`Deleted ${some(deleted, "file")} on this node. You can restore deleted files on the Files page.`,

@@ -2,7 +2,7 @@
 import { requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
-import { note } from "../parts/notices.js";
+import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { some } from "../parts/words.js";
 
@@ -23,7 +23,7 @@ export async function exchange(direction, peer) {
   const applied = results.reduce((sum, result) => sum + (result.operations_applied ?? 0), 0);
   const moved = applied ? `${some(applied, "change")} ${direction === "pull" ? t`received` : t`sent`}.` : "";
   const missing = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
-  note([moved || (results.length ? t`Nothing was missing.` : ""), missing].filter(Boolean).join(" "));
+  showNotice([moved || (results.length ? t`Nothing was missing.` : ""), missing].filter(Boolean).join(" "));
 }
 
 /** @param {Peer} peer */
@@ -32,9 +32,9 @@ export async function compareAll(peer) {
   if (skipped.length || !results[0]?.ok)
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
   const [{ keys_repaired: repaired, equal }] = results;
-  if (repaired) note(t`${some(repaired, "difference")} repaired.`);
-  else if (equal) note(t`${peerName(peer)} is identical to this node.`);
-  else note(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
+  if (repaired) showNotice(t`${some(repaired, "difference")} repaired.`);
+  else if (equal) showNotice(t`${peerName(peer)} is identical to this node.`);
+  else showNotice(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
 }
 
 /** Stops the current sync run. Data already received is kept. @param {Peer} peer */
@@ -45,7 +45,7 @@ export async function stop(peer) {
     await requestJson("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
     notifyPeersChanged();
   };
-  note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, run: pause });
+  showNotice(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, run: pause });
 }
 
 /** @param {Peer} peer */
@@ -59,7 +59,7 @@ export async function unlink(peer) {
   });
   if (!isConfirmed) return;
   const { peer_told: wasPeerNotified } = await requestJson("DELETE", `/sync/peers/${peer.node_id}`);
-  note(wasPeerNotified ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
+  showNotice(wasPeerNotified ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
   notifyPeersChanged();
 }
 
@@ -74,6 +74,6 @@ export async function remove(node) {
   });
   if (!isConfirmed) return;
   await requestJson("DELETE", `/sync/members/${node.node_id}`);
-  note(t`Removed ${name}. Other nodes will reject it once they have synced.`);
+  showNotice(t`Removed ${name}. Other nodes will reject it once they have synced.`);
   notifyPeersChanged();
 }

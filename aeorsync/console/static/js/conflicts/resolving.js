@@ -1,7 +1,7 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
-import { note } from "../parts/notices.js";
+import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
 import { list, nameOf, some } from "../parts/words.js";
@@ -22,10 +22,10 @@ const MAX_PATHS_PER_REQUEST = 1000;
 /** @param {string} text @param {Record<string, string>} versions */
 function recordResolution(text, versions) {
   const resolution = { text, at: Date.now(), versions };
-  if (!Object.keys(versions).length) return note(text);
+  if (!Object.keys(versions).length) return showNotice(text);
   decisions.unshift(resolution);
   retain("decisions", decisions);
-  note(text, { label: t`Undo`, run: () => undo(resolution) });
+  showNotice(text, { label: t`Undo`, run: () => undo(resolution) });
 }
 
 /** @param {Resolution} resolution */
@@ -46,7 +46,7 @@ export async function undo(resolution) {
   }
   decisions.splice(decisions.indexOf(resolution), 1);
   retain("decisions", decisions);
-  note(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
+  showNotice(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */

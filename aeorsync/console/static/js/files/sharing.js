@@ -4,7 +4,7 @@ import { copyToClipboard } from "../parts/clipboard.js";
 import { confirmDialog, copyableText, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing, note } from "../parts/notices.js";
+import { doing, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { dayOf, size, some, when } from "../parts/words.js";
@@ -132,7 +132,7 @@ function drawLinks(container, keys, isFolder) {
     const link = /** @type {PublicLink} */ (key.public_link);
     const copyUrl = async () => {
       await copyToClipboard(link.url ?? "");
-      note(t`Copied.`);
+      showNotice(t`Copied.`);
     };
     return h(
       "li",

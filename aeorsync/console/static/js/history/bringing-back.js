@@ -1,7 +1,7 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
-import { note } from "../parts/notices.js";
+import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { nameOf, spoken } from "../parts/words.js";
@@ -55,16 +55,16 @@ export async function bringBack(path, old) {
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
     Promise.reject(who().is_root ? error : forbidden(error)),
   );
-  if (!changed) return note(t`${nameOf(path)} already matches that version.`);
+  if (!changed) return showNotice(t`${nameOf(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await fetchCurrentVersion(path);
   const text = t`Restored ${nameOf(path)} as it was ${spoken(old.written)}.`;
-  if (!done || before === undefined) return note(text);
+  if (!done || before === undefined) return showNotice(text);
   offer(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
 
 /** @param {Change} change */
 export async function undoVersionRestore(change) {
   await takeBack(change);
-  note(change.before ? t`Reverted ${nameOf(change.path)}.` : t`Deleted ${nameOf(change.path)} again.`);
+  showNotice(change.before ? t`Reverted ${nameOf(change.path)}.` : t`Deleted ${nameOf(change.path)} again.`);
 }

@@ -8,7 +8,7 @@ import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, note, problem } from "../parts/notices.js";
+import { doing, showNotice, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
@@ -123,7 +123,7 @@ async function restoreToTime(path, at) {
   const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
   if (before && changed) offer(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
-  else note(text + stayed(skippedPrivate));
+  else showNotice(text + stayed(skippedPrivate));
 }
 
 /** @param {string} path @param {number} before the moment before it was brought back */
@@ -132,9 +132,9 @@ export async function undoRestoreToTime(path, before) {
   const since = await postRestore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
     location.hash = momentLink(path, before);
-    return note(t`Files have changed since the restore, so it was not undone. Review the changes.`);
+    return showNotice(t`Files have changed since the restore, so it was not undone. Review the changes.`);
   }
   const { stays: unrestoredCount, unknown } = await postRestore(path, { at: before });
   if (unrestoredCount) throw new Error(t`Partially undone. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`);
-  note(t`${nameOf(path) || t`All files`}: the restore was undone.`);
+  showNotice(t`${nameOf(path) || t`All files`}: the restore was undone.`);
 }

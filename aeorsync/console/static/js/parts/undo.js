@@ -1,6 +1,6 @@
 /** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
 import { who } from "../session.js";
-import { note, problem } from "./notices.js";
+import { showNotice, problem } from "./notices.js";
 import { t } from "./texts.js";
 
 /** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} UndoOffer */
@@ -45,5 +45,5 @@ export function offerAgain() {
 function showUndoNotice({ text, module, name, given: args, at }) {
   const clearOffer = () => recall("undo")?.at === at && retain("undo", null);
   const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(problem));
-  note(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
+  showNotice(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
 }

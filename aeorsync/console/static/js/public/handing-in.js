@@ -3,7 +3,7 @@ import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { note, problem, say } from "../parts/notices.js";
+import { showNotice, problem, say } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { HOME } from "./link.js";
@@ -55,7 +55,7 @@ export function handIn(listing) {
     area.classList.remove("over");
     const { files, unreadable } = await readDroppedItems(event, "/", () => {});
     enqueue(files);
-    if (unreadable.length) note(t`${some(unreadable.length, "file")} could not be read on this device.`);
+    if (unreadable.length) showNotice(t`${some(unreadable.length, "file")} could not be read on this device.`);
   };
   const over = (/** @type {DragEvent} */ event) => {
     event.preventDefault();

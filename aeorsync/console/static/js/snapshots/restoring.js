@@ -3,7 +3,7 @@ import { each } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
-import { note } from "../parts/notices.js";
+import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
@@ -36,7 +36,7 @@ export async function restorePath({ id }, path) {
 export function offerUndo(text, id, restored, skippedPrivate = []) {
   const changed = /** @type {[string, string][]} */ (restored.filter(([, before]) => before));
   if (changed.length) offer(text, import.meta.url, undoSnapshotRestore, id, changed, skippedPrivate);
-  else note(text);
+  else showNotice(text);
 }
 
 /**
@@ -53,7 +53,7 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
     const touched = changed.find(([top]) => items.some(({ path }) => isIn(path, top) && !isPrivate(path)));
     if (touched) {
       location.hash = `#/snapshots/${encodeURIComponent(touched[1])}`;
-      return note(t`Files have changed since the restore, so it was not undone. Review the changes.`);
+      return showNotice(t`Files have changed since the restore, so it was not undone. Review the changes.`);
     }
     after = next;
   }
@@ -62,6 +62,6 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
       ? requestJson("POST", "/versions/restore", { json: { name } })
       : requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { snapshot: name } }),
   );
-  if (done.length > 1) note(t`Reverted ${some(done.length, "item")}.`);
-  else for (const [path] of done) note(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);
+  if (done.length > 1) showNotice(t`Reverted ${some(done.length, "item")}.`);
+  else for (const [path] of done) showNotice(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);
 }

@@ -4,7 +4,7 @@ import { section } from "../parts/bits.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing, note, problem } from "../parts/notices.js";
+import { doing, showNotice, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
@@ -13,7 +13,7 @@ import { JOBS } from "./jobs.js";
 export function care(onStarted) {
   const start = async (/** @type {string} */ task, /** @type {object} */ json = {}) => {
     await requestJson("POST", `/system/tasks/${task}`, task === "gc" ? { json } : {});
-    note(t`The task has started and will continue if you leave this page.`);
+    showNotice(t`The task has started and will continue if you leave this page.`);
     onStarted();
   };
   /** @type {[string, string, string, import("../parts/icons.js").IconName, () => Promise<unknown>][]} */
@@ -54,11 +54,11 @@ async function repairFromPeers() {
   const repairedCount = results.reduce((sum, { keys_repaired: keys }) => sum + keys, 0);
   if (failed.length)
     throw new Error(t`${some(failed.length, "node")} could not be compared. See the Cluster page for details.`);
-  if (!results.length) return note(skipped.length ? t`No other nodes are reachable.` : t`There are no other nodes.`);
+  if (!results.length) return showNotice(skipped.length ? t`No other nodes are reachable.` : t`There are no other nodes.`);
   const fetched = repairedCount ? t`Downloaded ${some(repairedCount, "file")} missing from this node.` : "";
   const skippedText = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
   const found = [fetched, skippedText].filter(Boolean).join(" ") || t`No files are missing from this node.`;
-  note(t`Compared with ${some(results.length, "node")}. ${found}`);
+  showNotice(t`Compared with ${some(results.length, "node")}. ${found}`);
 }
 
 /** Previews how much space would be freed. @param {(task: string, json: object) => Promise<void>} start */

@@ -1,7 +1,7 @@
 /** Offers to restore the files that an upload replaced. */
 import { takeBack } from "../../history/bringing-back.js";
 import { pastOf } from "../../history/past.js";
-import { note } from "../../parts/notices.js";
+import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { offer } from "../../parts/undo.js";
 import { nameOf, some } from "../../parts/words.js";
@@ -30,6 +30,6 @@ const describeFiles = (files) => (files.length === 1 ? nameOf(files[0].path) : s
 /** @param {import("../../history/bringing-back.js").Change[]} changes */
 export async function restoreReplacedFiles(changes) {
   const restored = await each(changes, takeBack);
-  if (restored.length === 1) note(t`Restored the previous version of ${describeFiles(restored)}.`);
-  else if (restored.length) note(t`Restored the previous versions of ${describeFiles(restored)}.`);
+  if (restored.length === 1) showNotice(t`Restored the previous version of ${describeFiles(restored)}.`);
+  else if (restored.length) showNotice(t`Restored the previous versions of ${describeFiles(restored)}.`);
 }
