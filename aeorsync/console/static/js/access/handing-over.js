@@ -4,7 +4,7 @@ import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, nameOf, quoted } from "../parts/words.js";
 import { who } from "../session.js";
@@ -35,7 +35,7 @@ export function showKey(key, label, rules) {
     () =>
       authHeaders
         .then((headers) => sight(headers, rules.length ? inWords(rules) : t`do everything its owner can do`))
-        .then((fileBrowser) => visibleFiles.append(fileBrowser), problem),
+        .then((fileBrowser) => visibleFiles.append(fileBrowser), showError),
     { once: true },
   );
   openDialog(
@@ -56,7 +56,7 @@ export function showKey(key, label, rules) {
           h(
             "label",
             null,
-            h("input", { type: "radio", name: "way", checked: optionIndex === 0, onchange: () => choose(optionIndex).catch(problem) }),
+            h("input", { type: "radio", name: "way", checked: optionIndex === 0, onchange: () => choose(optionIndex).catch(showError) }),
             name,
           ),
         ),
@@ -67,7 +67,7 @@ export function showKey(key, label, rules) {
     ],
     { wide: true },
   );
-  choose(0).catch(problem);
+  choose(0).catch(showError);
 }
 
 const loopbackWarning = () =>

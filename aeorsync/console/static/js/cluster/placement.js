@@ -4,7 +4,7 @@ import { section, statusBadge, table } from "../parts/bits.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { list, long, size, some } from "../parts/words.js";
 
@@ -31,7 +31,7 @@ export function placement(signal) {
     ]);
     replaceContent(container, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
   };
-  const scheduleRefresh = coalesceCalls(250, () => refresh().catch(problem));
+  const scheduleRefresh = coalesceCalls(250, () => refresh().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(placement|reset)/.test(type) && scheduleRefresh());
   repeatWhileVisible(POLL_INTERVAL_MS, signal, () => container.hidden || scheduleRefresh());
   scheduleRefresh();

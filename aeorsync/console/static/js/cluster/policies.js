@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { subscribeToEvents } from "../parts/live.js";
 import { menuButton } from "../parts/menus.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 
 /** @typedef {import("../shapes.js").Policy} Policy @typedef {import("../shapes.js").Member} Member */
@@ -138,7 +138,7 @@ export function policies(signal) {
     );
   };
   // Refresh when the number of copies is changed elsewhere.
-  subscribeToEvents(signal, ({ type }) => type === "placement_changed" && refresh().catch(problem));
+  subscribeToEvents(signal, ({ type }) => type === "placement_changed" && refresh().catch(showError));
   // The button stays hidden until the list of nodes has loaded.
   const add = h("button", { class: "quiet", hidden: true, onclick: () => edit() }, icon("plus"), t`Add policy`);
   const rolesButton = h("button", { class: "quiet", onclick: editRoles }, icon("upkeep"), t`Node roles`);

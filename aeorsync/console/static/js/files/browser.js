@@ -2,7 +2,7 @@
 import { emptyState } from "../parts/bits.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/live.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
@@ -57,7 +57,7 @@ export function browse(bar, container, current, signal) {
   const { clear } = selection;
 
   /** Keep the focus on a renamed file at its new position. @param {string} path */
-  const refocusAfterRename = (path) => listing.load().then(() => rows.to(path), problem);
+  const refocusAfterRename = (path) => listing.load().then(() => rows.to(path), showError);
 
   const menuItems = (/** @type {Entry} */ entry) => {
     // The listed row also carries the permissions of a limited key.
@@ -98,7 +98,7 @@ export function browse(bar, container, current, signal) {
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(folderOf(path)))),
         F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
-        Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(problem), clear()),
+        Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(showError), clear()),
       });
       const keyAction = keyActions[event.key];
       if (keyAction) keyAction();
@@ -123,7 +123,7 @@ export function browse(bar, container, current, signal) {
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
     const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
-    if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), problem);
+    if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
     const known = listing.known();
@@ -142,7 +142,7 @@ export function browse(bar, container, current, signal) {
   const onSortChanged = () => {
     localStorage.setItem("order", `${order.sort} ${order.order}`);
     rows.top();
-    listing.sort().catch(problem);
+    listing.sort().catch(showError);
   };
   printWhole(container, listing, signal);
   container.replaceChildren(heads(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
@@ -155,7 +155,7 @@ export function browse(bar, container, current, signal) {
   };
   restoreFocus();
 
-  const load = () => listing.load().then(restoreFocus, problem);
+  const load = () => listing.load().then(restoreFocus, showError);
   load();
   // The first search makes the node index all file contents.
   repeatWhileVisible(3000, signal, () => searchQuery && listing.indexed < 1 && load());

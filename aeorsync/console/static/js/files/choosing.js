@@ -1,5 +1,5 @@
 /** Tracks the selection by name, regardless of which rows are loaded. */
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
@@ -68,7 +68,7 @@ export class Chosen {
     } catch (error) {
       // A partial selection could be mistaken for the complete one.
       this.#entries.clear();
-      problem(error);
+      showError(error);
     }
     this.#pending.delete(request);
     this.onChanged();

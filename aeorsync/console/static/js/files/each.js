@@ -1,6 +1,6 @@
 /** Runs an operation on many items and reports any that were not processed. */
 import { ApiError, requestJson, asSentence } from "../parts/api.js";
-import { problem, working } from "../parts/notices.js";
+import { showError, working } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
 
@@ -69,6 +69,6 @@ export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
   }
   progressNotice.end();
   const left = items.length - done.length;
-  if (left) problem(new Error(t`Not completed: ${count(left)} of ${count(items.length)}. ${firstError}`));
+  if (left) showError(new Error(t`Not completed: ${count(left)} of ${count(items.length)}. ${firstError}`));
   return done;
 }

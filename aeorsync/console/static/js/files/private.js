@@ -6,7 +6,7 @@
 import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
 import { emptyState } from "../parts/bits.js";
 import { copyableText } from "../parts/dialogs.js";
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { list, nameOf, quoted, size, some } from "../parts/words.js";
 
@@ -104,7 +104,7 @@ export function privateFolder(root, snapshot, signal) {
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
   // A key may have access to the marker file but not to the store.
-  measureStore(storeOf(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || problem(error));
+  measureStore(storeOf(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || showError(error));
   return card;
 }
 

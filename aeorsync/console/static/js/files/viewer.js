@@ -3,7 +3,7 @@ import { fileUrl } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
 import { requireElement, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { problem } from "../parts/notices.js";
+import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { download } from "./actions.js";
 import { visible } from "./names.js";
@@ -22,7 +22,7 @@ export function showPictures(entry, listing, onClosed) {
   const arrow = (/** @type {"back" | "next"} */ direction, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
     h("button", { class: `only-icon ${direction}`, "aria-label": label, onclick: () => navigate(step) }, icon(direction));
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
-  const save = () => download([entry], snapshot).catch(problem);
+  const save = () => download([entry], snapshot).catch(showError);
   const dialog = openDialog("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
   const title = requireElement("h2", dialog);
   dialog.classList.add("viewer");
@@ -44,7 +44,7 @@ export function showPictures(entry, listing, onClosed) {
     if (others[1]) createImage(others[1]);
   };
   // Queue the steps, so none is lost while the list is loading.
-  let steps = draw().catch(problem);
+  let steps = draw().catch(showError);
   const navigate = (/** @type {1 | -1} */ step) => {
     const next = async () => {
       const other = dialog.open && (await adjacentImage(step));
@@ -52,7 +52,7 @@ export function showPictures(entry, listing, onClosed) {
       entry = other;
       await draw();
     };
-    steps = steps.then(next).catch(problem);
+    steps = steps.then(next).catch(showError);
   };
   dialog.addEventListener("keydown", ({ key, altKey }) => {
     if (!altKey && (key === "ArrowLeft" || key === "ArrowRight")) navigate(key === "ArrowLeft" ? -1 : 1);

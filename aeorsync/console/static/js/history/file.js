@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
 import { visible } from "../files/names.js";
@@ -54,7 +54,7 @@ export async function showFile(main, path, selected, signal) {
     replaceContent(main, historyHeading(path, fileHistory), conflictLink, h("div", { class: `chooser${selected ? " one" : ""}` }, versions, body));
     if (savedScroll.path === path) versions.scrollTop = savedScroll.top;
   };
-  const scheduleRefresh = coalesceCalls(200, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(200, () => draw().catch(showError));
   subscribeToEvents(signal, ({ type, payload }) => {
     const affectsFile = payload.entries?.some((/** @type {{path: string}} */ entry) => entry.path === path);
     if (affectsFile || /^(versions_|reset)/.test(type)) scheduleRefresh();

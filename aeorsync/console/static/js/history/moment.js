@@ -8,7 +8,7 @@ import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, showNotice, problem } from "../parts/notices.js";
+import { doing, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
@@ -57,7 +57,7 @@ export async function showMoment(main, path, requestedTime, signal) {
     ),
     container,
   );
-  const scheduleRefresh = coalesceCalls(500, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(500, () => draw().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());
   await draw();
 }

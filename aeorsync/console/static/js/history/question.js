@@ -8,7 +8,7 @@ import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, nameOf, size, some } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -81,7 +81,7 @@ export async function showQuestion(main, query, signal) {
       !all.length && emptyState("search", t`No results for “${name}”`, NO_RESULTS_HINT),
     );
   };
-  const scheduleRefresh = coalesceCalls(500, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(500, () => draw().catch(showError));
   subscribeToEvents(signal, ({ payload }) => payload.entries?.some((/** @type {Entry} */ { path }) => shown.has(path)) && scheduleRefresh());
   await draw();
 }

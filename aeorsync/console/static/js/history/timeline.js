@@ -6,7 +6,7 @@ import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count, dated, list, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
@@ -68,7 +68,7 @@ export async function showTimeline(main, path, signal) {
     shown = page;
     draw();
   };
-  const scheduleRefresh = coalesceCalls(REFRESH_MS, () => refresh().catch(problem));
+  const scheduleRefresh = coalesceCalls(REFRESH_MS, () => refresh().catch(showError));
   const isInside = (/** @type {{path: string}} */ one) => path === "/" || `${one.path}/`.startsWith(`${path}/`);
   subscribeToEvents(signal, ({ type, payload }) => {
     if (!isPaged && (payload.entries?.some(isInside) || /^(versions_restored|reset)/.test(type))) scheduleRefresh();

@@ -1,6 +1,6 @@
 /** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
 import { who } from "../session.js";
-import { showNotice, problem } from "./notices.js";
+import { showNotice, showError } from "./notices.js";
 import { t } from "./texts.js";
 
 /** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} UndoOffer */
@@ -44,6 +44,6 @@ export function offerAgain() {
 /** @param {UndoOffer} made */
 function showUndoNotice({ text, module, name, given: args, at }) {
   const clearOffer = () => recall("undo")?.at === at && retain("undo", null);
-  const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(problem));
+  const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(showError));
   showNotice(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
 }

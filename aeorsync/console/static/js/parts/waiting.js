@@ -1,7 +1,7 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
 import { getJson } from "./api.js";
 import { coalesceCalls, subscribeToEvents } from "./live.js";
-import { problem } from "./notices.js";
+import { showError } from "./notices.js";
 
 /** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} Waiting */
 
@@ -18,9 +18,9 @@ export function follow(signal) {
     latestConflicts = /** @type {Waiting} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
     for (const show of watchers) show(latestConflicts);
   };
-  const scheduleRefresh = coalesceCalls(400, () => refresh().catch(problem));
+  const scheduleRefresh = coalesceCalls(400, () => refresh().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
-  refresh().catch(problem);
+  refresh().catch(showError);
 }
 
 /** @param {AbortSignal} signal @param {(unresolved: Waiting) => void} show called now, if they are known, and on each change */

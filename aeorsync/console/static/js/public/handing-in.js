@@ -3,7 +3,7 @@ import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { showNotice, problem, say } from "../parts/notices.js";
+import { showNotice, showError, say } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { HOME } from "./link.js";
@@ -63,7 +63,7 @@ export function handIn(listing) {
   };
   const area = h(
     "label",
-    { class: "drop", ondragover: over, ondragleave: over, ondrop: (/** @type {DragEvent} */ event) => drop(event).catch(problem) },
+    { class: "drop", ondragover: over, ondragleave: over, ondrop: (/** @type {DragEvent} */ event) => drop(event).catch(showError) },
     icon("upload"),
     h("strong", null, t`Drop files or folders here`),
     listing.space && h("span", { class: "soft" }, t`up to ${size(listing.space)}`),

@@ -4,7 +4,7 @@ import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
@@ -57,7 +57,7 @@ export async function showSince(main, idOrName, signal) {
     summaryLine.textContent = (next ? t`at least ` : "") + describeChangeCounts(changes);
     replaceContent(container, changesView(snapshot, changes, !!next));
   };
-  const scheduleRefresh = coalesceCalls(500, () => draw().catch(problem));
+  const scheduleRefresh = coalesceCalls(500, () => draw().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && scheduleRefresh());
   await draw();
 }

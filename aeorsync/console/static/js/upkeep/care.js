@@ -4,7 +4,7 @@ import { section } from "../parts/bits.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing, showNotice, problem } from "../parts/notices.js";
+import { doing, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
@@ -77,7 +77,7 @@ async function openGarbageCollectionDialog(start) {
     );
     free.disabled = !bytes;
   };
-  purgeCheckbox.onchange = () => draw().catch(problem);
+  purgeCheckbox.onchange = () => draw().catch(showError);
   await draw();
   openDialog(t`Free up space`, (close) => {
     free.onclick = doing(() => start("gc", { deleted: purgeCheckbox.checked }).then(close));

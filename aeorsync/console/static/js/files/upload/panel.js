@@ -2,7 +2,7 @@
 import { encodePath } from "../../parts/api.js";
 import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
-import { problem, say } from "../../parts/notices.js";
+import { showError, say } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { count, list, nameOf, size, some } from "../../parts/words.js";
 import { visible } from "../names.js";
@@ -66,7 +66,7 @@ export async function upload(into, files, folders, unreadable = []) {
     follow(upload);
     queue.add(upload, planned.files, folders);
   } catch (error) {
-    problem(error);
+    showError(error);
   } finally {
     look("");
   }
@@ -210,7 +210,7 @@ function describeSpeed(batches) {
 
 function finishUploads() {
   remember();
-  offerUndo(queue.parcels.flatMap(({ replaced }) => replaced.splice(0))).catch(problem);
+  offerUndo(queue.parcels.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
   say(`${title.textContent}.`);
   const done = queue.parcels.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);
