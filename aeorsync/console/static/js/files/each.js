@@ -1,6 +1,6 @@
 /** Runs an operation on many items and reports any that were not processed. */
 import { ApiError, requestJson, asSentence } from "../parts/api.js";
-import { showError, working } from "../parts/notices.js";
+import { showError, showProgressNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
 
@@ -53,7 +53,7 @@ export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
   /** @type {T[]} */
   const done = [];
   let [next, isStopped, firstError] = [0, false, ""];
-  const progressNotice = working(() => (isStopped = true));
+  const progressNotice = showProgressNotice(() => (isStopped = true));
   const runOne = async (/** @type {T} */ item) => {
     try {
       await work(item);
