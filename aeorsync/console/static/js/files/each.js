@@ -65,7 +65,7 @@ export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
   };
   while (next < items.length && !isStopped) {
     await Promise.all(items.slice(next, (next += concurrency)).map(runOne));
-    progressNotice.tell(t`${count(done.length)} of ${count(items.length)} done`);
+    progressNotice.setText(t`${count(done.length)} of ${count(items.length)} done`);
   }
   progressNotice.end();
   const left = items.length - done.length;
