@@ -3,7 +3,7 @@ import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { showNotice, showError, say } from "../parts/notices.js";
+import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { HOME } from "./link.js";
@@ -29,7 +29,7 @@ export function handIn(listing) {
     running -= 1;
     if (!running && !queued.length) {
       const failedCount = rows.querySelectorAll(".bad").length;
-      say(failedCount ? t`Not uploaded: ${some(failedCount, "file")}.` : t`All files uploaded.`);
+      announce(failedCount ? t`Not uploaded: ${some(failedCount, "file")}.` : t`All files uploaded.`);
     }
     next();
   };

@@ -2,7 +2,7 @@
 import { encodePath } from "../../parts/api.js";
 import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
-import { showError, say } from "../../parts/notices.js";
+import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { count, list, nameOf, size, some } from "../../parts/words.js";
 import { visible } from "../names.js";
@@ -211,7 +211,7 @@ function describeSpeed(batches) {
 function finishUploads() {
   remember();
   offerUndo(queue.parcels.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
-  say(`${title.textContent}.`);
+  announce(`${title.textContent}.`);
   const done = queue.parcels.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);
 }
