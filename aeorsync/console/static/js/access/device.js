@@ -4,7 +4,7 @@ import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { folderPicker } from "../files/folders.js";
 import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
-import { doing, showNotice } from "../parts/notices.js";
+import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { who } from "../session.js";
@@ -46,7 +46,7 @@ export async function addDevice(onFinished) {
   };
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
-    return doing(showInvitation)(event);
+    return withBusyButton(showInvitation)(event);
   };
   replaceContent(
     container,

@@ -2,7 +2,7 @@
 import { fileUrl, requestJson } from "../parts/api.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { doing } from "../parts/notices.js";
+import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf, some } from "../parts/words.js";
 
@@ -36,7 +36,7 @@ export async function sight(headers, permissionsText) {
   ) =>
     h(
       "button",
-      { type: "button", class: "quiet", "data-key": to, onclick: doing(() => open(to)) },
+      { type: "button", class: "quiet", "data-key": to, onclick: withBusyButton(() => open(to)) },
       icon(iconName),
       h("span", { class: "clip" }, name),
     );

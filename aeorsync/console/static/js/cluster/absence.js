@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
-import { doing, showNotice } from "../parts/notices.js";
+import { withBusyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, some } from "../parts/words.js";
 
@@ -25,7 +25,7 @@ export function askAboutAbsence(absence) {
     t`Deleted while this node was offline`,
     (close) => {
       const decide = (/** @type {"keep" | "delete"} */ choice) =>
-        doing(async () => {
+        withBusyButton(async () => {
           const { deleted } = await requestJson("POST", "/sync/absence", { json: { files: choice } });
           close();
           showNotice(

@@ -2,7 +2,7 @@
 import { fileUrl, encodePath, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing } from "../parts/notices.js";
+import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { nameOf, size, some } from "../parts/words.js";
 import { keepBoth } from "./resolving.js";
@@ -26,7 +26,7 @@ export async function fileAndFolder(conflict, signal) {
       h("p", null, t`You can keep both by renaming the file.`),
       h(
         "button",
-        { class: "primary", "data-key": "both", onclick: doing(() => keepBoth(conflict)) },
+        { class: "primary", "data-key": "both", onclick: withBusyButton(() => keepBoth(conflict)) },
         t`Keep both and rename the file`,
       ),
     ),

@@ -3,7 +3,7 @@ import { relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
-import { doing } from "../parts/notices.js";
+import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count, folderOf, list as listed, nameOf } from "../parts/words.js";
 import { visible } from "../files/names.js";
@@ -117,7 +117,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
               "div",
               null,
               h("p", null, decision.text, h("small", null, relativeTime(decision.at))),
-              h("button", { class: "quiet strong", onclick: doing(() => undo(decision).finally(onChanged)) }, t`Undo`),
+              h("button", { class: "quiet strong", onclick: withBusyButton(() => undo(decision).finally(onChanged)) }, t`Undo`),
             ),
           ),
       );

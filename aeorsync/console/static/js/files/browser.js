@@ -2,7 +2,7 @@
 import { emptyState } from "../parts/bits.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/live.js";
-import { doing, showError } from "../parts/notices.js";
+import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
@@ -224,7 +224,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
     who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
     h("a", { class: "button", href: link(folderOf(path)) }, t`Up to ${nameOf(folderOf(path)) || t`All files`}`),
-    !snapshot && h("button", { onclick: doing(() => showDeleted(path)) }, t`Trash`),
+    !snapshot && h("button", { onclick: withBusyButton(() => showDeleted(path)) }, t`Trash`),
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */

@@ -4,7 +4,7 @@ import { copyToClipboard } from "../parts/clipboard.js";
 import { confirmDialog, copyableText, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing, showNotice } from "../parts/notices.js";
+import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { dayOf, size, some, when } from "../parts/words.js";
@@ -138,8 +138,8 @@ function drawLinks(container, keys, isFolder) {
       "li",
       null,
       h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, used(key, link))),
-      link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: doing(copyUrl) }, t`Copy`),
-      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: doing(revoke(key)) }, t`Revoke`),
+      link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: withBusyButton(copyUrl) }, t`Copy`),
+      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: withBusyButton(revoke(key)) }, t`Revoke`),
     );
   };
   container.hidden = !keys.length;

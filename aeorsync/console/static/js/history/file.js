@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
-import { doing, showError } from "../parts/notices.js";
+import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
 import { visible } from "../files/names.js";
@@ -175,7 +175,7 @@ function versionCard(path, fileVersion, side) {
       mayReturn(fileVersion) &&
         h(
           "button",
-          { class: "primary", "data-key": "back", onclick: doing(() => bringBack(path, fileVersion)) },
+          { class: "primary", "data-key": "back", onclick: withBusyButton(() => bringBack(path, fileVersion)) },
           icon("undo"),
           t`Restore`,
         ),

@@ -8,7 +8,7 @@ import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, showNotice, showError } from "../parts/notices.js";
+import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
@@ -87,7 +87,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
   // Omit a folder if a change inside it is listed.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
   const rows = changes.filter((change) => !folders.has(change.path)).map(changeRow);
-  const act = doing(() => restoreToTime(path, at));
+  const act = withBusyButton(() => restoreToTime(path, at));
   return [
     warningElement,
     section(

@@ -8,7 +8,7 @@ import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, showError } from "../parts/notices.js";
+import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, nameOf, size, some } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -166,7 +166,7 @@ function versionRow(path, old, canWrite) {
       h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${versionLabel}` }, t`View`),
       canWrite &&
         mayReturn(old) &&
-        h("button", { onclick: doing(() => bringBack(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
+        h("button", { onclick: withBusyButton(() => bringBack(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
     ),
   );
 }

@@ -6,7 +6,7 @@ import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, showError } from "../parts/notices.js";
+import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count, dated, list, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
@@ -52,7 +52,7 @@ export async function showTimeline(main, path, signal) {
   /** @type {TimelinePage} */
   let shown = { entries: [], next: null };
   let isPaged = false;
-  const draw = () => replaceContent(container, ...timelineView(path, shown, doing(loadEarlier)));
+  const draw = () => replaceContent(container, ...timelineView(path, shown, withBusyButton(loadEarlier)));
   const loadEarlier = async () => {
     isPaged = true;
     const { entries, next: before } = shown;

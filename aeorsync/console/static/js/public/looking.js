@@ -2,7 +2,7 @@
 import { isAbortError } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { doing } from "../parts/notices.js";
+import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, size, some } from "../parts/words.js";
 import { preview } from "../files/preview.js";
@@ -93,7 +93,7 @@ function entryRow(item, names) {
     !isFolder && h("span", { class: "size" }, size(bytes)),
     h(
       "button",
-      { class: "quiet only-icon", "aria-label": t`Download ${visible(name)}`, onclick: doing(() => download(path)) },
+      { class: "quiet only-icon", "aria-label": t`Download ${visible(name)}`, onclick: withBusyButton(() => download(path)) },
       icon("download"),
     ),
   );
@@ -144,7 +144,7 @@ async function siblingNavigation(names, signal) {
 function pageHeader(names, title, summary, buttonLabel) {
   const parentSegments = names.slice(0, -1);
   const back = h("a", { class: "way-back", href: place(parentSegments), "data-inside": true }, icon("back"), visible(parentSegments.at(-1) ?? t`All files`));
-  const button = h("button", { class: "primary", onclick: doing(() => download(names)) }, icon("download"), buttonLabel);
+  const button = h("button", { class: "primary", onclick: withBusyButton(() => download(names)) }, icon("download"), buttonLabel);
   return h(
     "div",
     { class: "page-head" },

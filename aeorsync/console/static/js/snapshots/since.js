@@ -4,7 +4,7 @@ import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
-import { doing, showError } from "../parts/notices.js";
+import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
@@ -39,7 +39,7 @@ export async function showSince(main, idOrName, signal) {
         h("a", { class: "button", href: `#/files?at=${id}` }, icon("files"), t`Browse`),
         h(
           "button",
-          { class: "primary", onclick: doing(() => restoreAll(snapshot)) },
+          { class: "primary", onclick: withBusyButton(() => restoreAll(snapshot)) },
           icon("undo"),
           t`Restore all files`,
         ),
@@ -109,7 +109,7 @@ const restoreButton = (snapshot, path, label) =>
     "button",
     {
       class: "quiet strong",
-      onclick: doing(() => restorePath(snapshot, path)),
+      onclick: withBusyButton(() => restorePath(snapshot, path)),
       "aria-label": `${label}: ${nameOf(path)}`,
     },
     label,

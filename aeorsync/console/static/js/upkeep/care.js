@@ -4,7 +4,7 @@ import { section } from "../parts/bits.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { doing, showNotice, showError } from "../parts/notices.js";
+import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
@@ -40,7 +40,7 @@ export function care(onStarted) {
           null,
           icon(iconName),
           h("div", { class: "grow" }, h("strong", null, name), h("small", null, description)),
-          h("button", { "aria-label": `${label}: ${name}`, "data-key": name, onclick: doing(action) }, label),
+          h("button", { "aria-label": `${label}: ${name}`, "data-key": name, onclick: withBusyButton(action) }, label),
         ),
       ),
     ),
@@ -80,7 +80,7 @@ async function openGarbageCollectionDialog(start) {
   purgeCheckbox.onchange = () => draw().catch(showError);
   await draw();
   openDialog(t`Free up space`, (close) => {
-    free.onclick = doing(() => start("gc", { deleted: purgeCheckbox.checked }).then(close));
+    free.onclick = withBusyButton(() => start("gc", { deleted: purgeCheckbox.checked }).then(close));
     return [
       estimate,
       h("label", { class: "check" }, purgeCheckbox, t`Also purge deleted files and previous versions`),

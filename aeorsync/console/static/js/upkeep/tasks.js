@@ -2,7 +2,7 @@
 import { requestJson } from "../parts/api.js";
 import { progressBar, relativeTime, statusBadge, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
-import { doing } from "../parts/notices.js";
+import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { long } from "../parts/words.js";
 import { jobName, outcome } from "./jobs.js";
@@ -51,7 +51,7 @@ function taskRow(task) {
       h(
         "div",
         { class: "row" },
-        h("button", { "data-key": task.id, "aria-label": t`Stop: ${name}`, onclick: doing(stop) }, t`Stop`),
+        h("button", { "data-key": task.id, "aria-label": t`Stop: ${name}`, onclick: withBusyButton(stop) }, t`Stop`),
       ),
   ];
 }
