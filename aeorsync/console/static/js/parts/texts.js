@@ -30,7 +30,7 @@ export function t(parts, ...values) {
  *
  * @param {number} value @param {string} formattedValue the number as it is written @param {string} singular @param {string} pluralForm
  */
-export function plural(value, formattedValue, singular, pluralForm) {
+export function formatPlural(value, formattedValue, singular, pluralForm) {
   const forms = translations[`{0} ${singular}|${pluralForm}`];
   const found = typeof forms === "object" && (forms[plurals.select(value)] ?? forms.other);
   return fillPlaceholders(found || `{0} ${value === 1 ? singular : pluralForm}`, [formattedValue]);
