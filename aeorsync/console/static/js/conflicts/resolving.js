@@ -3,7 +3,7 @@ import { each } from "../files/each.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { recall, retain } from "../parts/undo.js";
+import { readSessionValue, retain } from "../parts/undo.js";
 import { list, nameOf, some } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
@@ -12,7 +12,7 @@ import { isProper, namesOf, nodeOf } from "./names.js";
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
 
 /** Resolutions made in this window, newest first. @type {Resolution[]} */
-export const decisions = recall("decisions") ?? [];
+export const decisions = readSessionValue("decisions") ?? [];
 
 /** Resolutions started by this page. Their events may arrive before the response. @type {Set<string>} */
 export const ours = new Set();

@@ -9,7 +9,7 @@ import { t } from "./texts.js";
 const MAX_OFFER_AGE_MS = 5 * 60_000;
 
 /** Reads a value stored in this window for the signed-in key. @param {string} name */
-export const recall = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
+export const readSessionValue = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
 
 /** Stores a value. If it is too large, the previous value is dropped too. @param {string} name @param {unknown} value */
 export function retain(name, value) {
@@ -37,13 +37,13 @@ export function offer(text, module, undoFunction, ...args) {
 /** Shows the latest offer again after a page load. */
 export function offerAgain() {
   /** @type {UndoOffer | null} */
-  const last = recall("undo");
+  const last = readSessionValue("undo");
   if (last && Date.now() - last.at < MAX_OFFER_AGE_MS) showUndoNotice(last);
 }
 
 /** @param {UndoOffer} made */
 function showUndoNotice({ text, module, name, given: args, at }) {
-  const clearOffer = () => recall("undo")?.at === at && retain("undo", null);
+  const clearOffer = () => readSessionValue("undo")?.at === at && retain("undo", null);
   const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(showError));
   showNotice(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
 }
