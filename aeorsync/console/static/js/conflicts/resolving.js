@@ -3,7 +3,7 @@ import { each } from "../files/each.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { readSessionValue, retain } from "../parts/undo.js";
+import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { list, nameOf, some } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
@@ -24,7 +24,7 @@ function recordResolution(text, versions) {
   const resolution = { text, at: Date.now(), versions };
   if (!Object.keys(versions).length) return showNotice(text);
   decisions.unshift(resolution);
-  retain("decisions", decisions);
+  writeSessionValue("decisions", decisions);
   showNotice(text, { label: t`Undo`, run: () => undo(resolution) });
 }
 
@@ -45,7 +45,7 @@ export async function undo(resolution) {
     }
   }
   decisions.splice(decisions.indexOf(resolution), 1);
-  retain("decisions", decisions);
+  writeSessionValue("decisions", decisions);
   showNotice(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 

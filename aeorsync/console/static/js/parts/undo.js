@@ -12,7 +12,7 @@ const MAX_OFFER_AGE_MS = 5 * 60_000;
 export const readSessionValue = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
 
 /** Stores a value. If it is too large, the previous value is dropped too. @param {string} name @param {unknown} value */
-export function retain(name, value) {
+export function writeSessionValue(name, value) {
   const key = `${name} ${who().key_id}`;
   try {
     sessionStorage.setItem(key, JSON.stringify(value));
@@ -30,7 +30,7 @@ export function retain(name, value) {
  */
 export function offer(text, module, undoFunction, ...args) {
   const offer = { text, module, name: undoFunction.name, given: args, at: Date.now() };
-  retain("undo", offer);
+  writeSessionValue("undo", offer);
   showUndoNotice(offer);
 }
 
@@ -43,7 +43,7 @@ export function offerAgain() {
 
 /** @param {UndoOffer} made */
 function showUndoNotice({ text, module, name, given: args, at }) {
-  const clearOffer = () => readSessionValue("undo")?.at === at && retain("undo", null);
+  const clearOffer = () => readSessionValue("undo")?.at === at && writeSessionValue("undo", null);
   const runUndo = () => (clearOffer(), import(module).then((exports) => exports[name](...args)).catch(showError));
   showNotice(text, { label: t`Undo`, run: runUndo, onDismiss: clearOffer });
 }
