@@ -3,7 +3,7 @@ import { forbidden } from "../files/actions.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { offer } from "../parts/undo.js";
+import { offerUndo } from "../parts/undo.js";
 import { nameOf, spoken } from "../parts/words.js";
 import { who } from "../session.js";
 import { pastOf } from "./past.js";
@@ -60,7 +60,7 @@ export async function bringBack(path, old) {
   const done = await fetchCurrentVersion(path);
   const text = t`Restored ${nameOf(path)} as it was ${spoken(old.written)}.`;
   if (!done || before === undefined) return showNotice(text);
-  offer(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
+  offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
 
 /** @param {Change} change */

@@ -10,7 +10,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { offer } from "../parts/undo.js";
+import { offerUndo } from "../parts/undo.js";
 import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -122,7 +122,7 @@ async function restoreToTime(path, at) {
       : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${some(changed, "change")}.`;
   const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
-  if (before && changed) offer(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
+  if (before && changed) offerUndo(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
   else showNotice(text + stayed(skippedPrivate));
 }
 

@@ -28,7 +28,7 @@ export function writeSessionValue(name, value) {
  * @param {(...given: Given) => unknown} undoFunction
  * @param {Given} args plain data
  */
-export function offer(text, module, undoFunction, ...args) {
+export function offerUndo(text, module, undoFunction, ...args) {
   const offer = { text, module, name: undoFunction.name, given: args, at: Date.now() };
   writeSessionValue("undo", offer);
   showUndoNotice(offer);

@@ -5,7 +5,7 @@ import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { offer } from "../parts/undo.js";
+import { offerUndo } from "../parts/undo.js";
 import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -35,7 +35,7 @@ export async function restorePath({ id }, path) {
  */
 export function offerUndo(text, id, restored, skippedPrivate = []) {
   const changed = /** @type {[string, string][]} */ (restored.filter(([, before]) => before));
-  if (changed.length) offer(text, import.meta.url, undoSnapshotRestore, id, changed, skippedPrivate);
+  if (changed.length) offerUndo(text, import.meta.url, undoSnapshotRestore, id, changed, skippedPrivate);
   else showNotice(text);
 }
 

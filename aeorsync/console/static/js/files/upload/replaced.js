@@ -3,7 +3,7 @@ import { takeBack } from "../../history/bringing-back.js";
 import { pastOf } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { offer } from "../../parts/undo.js";
+import { offerUndo } from "../../parts/undo.js";
 import { nameOf, some } from "../../parts/words.js";
 import { each } from "../each.js";
 
@@ -21,7 +21,7 @@ export async function offerUndo(replaced) {
     if (old) changes.push({ path, version, before: { version: old.version }, hasResolved: old.end === "given up" });
   }
   if (!changes.length) return;
-  offer(t`Replaced ${describeFiles(changes)}.`, import.meta.url, restoreReplacedFiles, changes);
+  offerUndo(t`Replaced ${describeFiles(changes)}.`, import.meta.url, restoreReplacedFiles, changes);
 }
 
 /** @param {{path: string}[]} files */
