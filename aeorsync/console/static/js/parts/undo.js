@@ -35,7 +35,7 @@ export function offerUndo(text, module, undoFunction, ...args) {
 }
 
 /** Shows the latest offer again after a page load. */
-export function offerAgain() {
+export function restoreUndoOffer() {
   /** @type {UndoOffer | null} */
   const last = readSessionValue("undo");
   if (last && Date.now() - last.at < MAX_OFFER_AGE_MS) showUndoNotice(last);
