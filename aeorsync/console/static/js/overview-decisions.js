@@ -14,7 +14,7 @@ const MAX_SHOWN_CONFLICTS = 4;
 
 /**
  * @param {import("./shapes.js").Absence | null | undefined} absence
- * @param {import("./parts/waiting.js").Waiting | null} unresolved
+ * @param {import("./parts/waiting.js").UnresolvedConflicts | null} unresolved
  */
 export function decisions(absence, unresolved) {
   const conflicts = unresolved?.items ?? [];

@@ -3,19 +3,19 @@ import { getJson } from "./api.js";
 import { coalesceCalls, subscribeToEvents } from "./live.js";
 import { showError } from "./notices.js";
 
-/** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} Waiting */
+/** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} UnresolvedConflicts */
 
 const MAX_CONFLICTS = 100;
 
-/** @type {Set<(waiting: Waiting) => void>} */
+/** @type {Set<(waiting: UnresolvedConflicts) => void>} */
 const watchers = new Set();
-/** @type {Waiting | null} */
+/** @type {UnresolvedConflicts | null} */
 let latestConflicts = null;
 
 /** Starts tracking conflicts, refreshing on events. @param {AbortSignal} signal */
 export function follow(signal) {
   const refresh = async () => {
-    latestConflicts = /** @type {Waiting} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
+    latestConflicts = /** @type {UnresolvedConflicts} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
     for (const show of watchers) show(latestConflicts);
   };
   const scheduleRefresh = coalesceCalls(400, () => refresh().catch(showError));
@@ -23,12 +23,12 @@ export function follow(signal) {
   refresh().catch(showError);
 }
 
-/** @param {AbortSignal} signal @param {(unresolved: Waiting) => void} show called now, if they are known, and on each change */
+/** @param {AbortSignal} signal @param {(unresolved: UnresolvedConflicts) => void} show called now, if they are known, and on each change */
 export function watchConflicts(signal, show) {
   watchers.add(show);
   signal.addEventListener("abort", () => watchers.delete(show));
   if (latestConflicts) show(latestConflicts);
 }
 
-/** Formats the count: "7", or "100+" if the list is truncated. @param {Waiting} waiting */
+/** Formats the count: "7", or "100+" if the list is truncated. @param {UnresolvedConflicts} waiting */
 export const counted = ({ items, more }) => `${items.length}${more ? "+" : ""}`;
