@@ -13,7 +13,7 @@ const watchers = new Set();
 let latestConflicts = null;
 
 /** Starts tracking conflicts, refreshing on events. @param {AbortSignal} signal */
-export function follow(signal) {
+export function startTrackingConflicts(signal) {
   const refresh = async () => {
     latestConflicts = /** @type {UnresolvedConflicts} */ (await getJson(`/sync/conflicts?limit=${MAX_CONFLICTS}`, signal));
     for (const show of watchers) show(latestConflicts);
