@@ -4,7 +4,7 @@ import { section } from "./parts/bits.js";
 import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
-import { counted } from "./parts/waiting.js";
+import { formatConflictCount } from "./parts/waiting.js";
 import { folderOf, list, nameOf } from "./parts/words.js";
 import { askAboutAbsence, missed } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
@@ -22,7 +22,7 @@ export function decisions(absence, unresolved) {
   const hasMore = unresolved && (conflicts.length > MAX_SHOWN_CONFLICTS || unresolved.more);
   return section(
     t`Unresolved conflicts`,
-    [hasMore && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${counted(unresolved)}`)],
+    [hasMore && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${formatConflictCount(unresolved)}`)],
     h("ul", { class: "lines" }, absence && absenceRow(absence), conflicts.slice(0, MAX_SHOWN_CONFLICTS).map(conflictRow)),
   );
 }

@@ -31,4 +31,4 @@ export function watchConflicts(signal, show) {
 }
 
 /** Formats the count: "7", or "100+" if the list is truncated. @param {UnresolvedConflicts} waiting */
-export const counted = ({ items, more }) => `${items.length}${more ? "+" : ""}`;
+export const formatConflictCount = ({ items, more }) => `${items.length}${more ? "+" : ""}`;
