@@ -2,7 +2,7 @@
 import { progressBar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { count, long, nameOf, size, some } from "../parts/words.js";
+import { count, long, nameOf, formatSize, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Progress} Progress */
 
@@ -20,8 +20,8 @@ export function progress(
   const left = speed && bytes ? ((bytes - bytesDone) / speed) * 1000 : 0;
   const details = [
     all ? t`${count(done)} of ${some(all, "file")}` : some(done, "file"),
-    bytes ? t`${size(bytesDone)} of ${size(bytes)}` : bytesDone > 0 && size(bytesDone),
-    speed > 0 && `${size(speed)}/s`,
+    bytes ? t`${formatSize(bytesDone)} of ${formatSize(bytes)}` : bytesDone > 0 && formatSize(bytesDone),
+    speed > 0 && `${formatSize(speed)}/s`,
     left > MIN_ESTIMATE_MS && t`${long(left)} left`,
   ].filter(Boolean);
   return h(

@@ -2,7 +2,7 @@
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { nameOf, size } from "../parts/words.js";
+import { nameOf, formatSize } from "../parts/words.js";
 import { preview } from "../files/preview.js";
 
 /** @typedef {import("../shapes.js").Version} Version @typedef {{name: string, version: Version}} Side */
@@ -45,6 +45,6 @@ function describeDifference([left, right]) {
       ? t`Both versions have the same content, so you can keep either.`
       : t`Both versions have the same content, but only one is executable.`;
   const more = (left.size ?? 0) - (right.size ?? 0);
-  const sizes = more ? t`One version is ${size(Math.abs(more))} larger.` : t`Both versions are the same size.`;
+  const sizes = more ? t`One version is ${formatSize(Math.abs(more))} larger.` : t`Both versions are the same size.`;
   return t`${sizes} Download them to see the differences.`;
 }

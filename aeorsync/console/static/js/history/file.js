@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
+import { date, folderOf, list, nameOf, formatSize, some, spoken } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -108,8 +108,8 @@ function versionRow(path, fileVersion, older, isShown) {
     h(
       "span",
       { class: "sizes" },
-      h("small", null, size(fileVersion.size)),
-      older && h("small", null, more ? `${more > 0 ? "+" : "−"}${size(Math.abs(more))}` : t`same size`),
+      h("small", null, formatSize(fileVersion.size)),
+      older && h("small", null, more ? `${more > 0 ? "+" : "−"}${formatSize(Math.abs(more))}` : t`same size`),
     ),
   );
 }
@@ -160,7 +160,7 @@ function versionCard(path, fileVersion, side) {
   return h(
     "section",
     { class: `version ${side}`, "aria-label": t`Version: ${title}` },
-    h("div", null, h("h3", null, title), h("p", { class: "soft" }, size(fileVersion.size), by && ` · ${by}`)),
+    h("div", null, h("h3", null, title), h("p", { class: "soft" }, formatSize(fileVersion.size), by && ` · ${by}`)),
     h(
       "div",
       { class: "row" },

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
+import { count, folderOf, list, nameOf, formatSize, some, spoken } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -108,7 +108,7 @@ const changeRow = ({ path, change, version, size: bytes, was_at: previousPath })
       "a",
       { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
       h("strong", { class: "clip", dir: "auto" }, visible(nameOf(path))),
-      h("small", { class: "clip" }, h("bdi", null, folderOf(path)), version && ` · ${size(bytes)}`),
+      h("small", { class: "clip" }, h("bdi", null, folderOf(path)), version && ` · ${formatSize(bytes)}`),
     ),
     h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, CHANGE_LABELS[change]),
   );

@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, nameOf, size, some } from "../parts/words.js";
+import { date, folderOf, nameOf, formatSize, some } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -158,7 +158,7 @@ function versionRow(path, old, canWrite) {
       "span",
       { class: "grow" },
       relativeTime(old.written),
-      h("small", null, `${size(old.size)} · `, old.end === "now" ? t`current version` : fate(old)),
+      h("small", null, `${formatSize(old.size)} · `, old.end === "now" ? t`current version` : fate(old)),
     ),
     h(
       "div",

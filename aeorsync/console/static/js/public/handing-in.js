@@ -5,7 +5,7 @@ import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { size, some } from "../parts/words.js";
+import { formatSize, some } from "../parts/words.js";
 import { HOME } from "./link.js";
 
 /** @typedef {import("../parts/dropped.js").LocalFile} LocalFile */
@@ -66,7 +66,7 @@ export function handIn(listing) {
     { class: "drop", ondragover: over, ondragleave: over, ondrop: (/** @type {DragEvent} */ event) => drop(event).catch(showError) },
     icon("upload"),
     h("strong", null, t`Drop files or folders here`),
-    listing.space && h("span", { class: "soft" }, t`up to ${size(listing.space)}`),
+    listing.space && h("span", { class: "soft" }, t`up to ${formatSize(listing.space)}`),
     h("span", { class: "button" }, t`Select files`),
     input,
   );
@@ -90,7 +90,7 @@ export function handIn(listing) {
 /** Creates the row and the upload function for one file. @param {File} file @param {string} path */
 function createFileUpload(file, path) {
   const bar = h("progress", { max: file.size || 1, value: 0, "aria-label": t`Uploading ${file.name}` });
-  const sizeLabel = h("span", { class: "size" }, size(file.size));
+  const sizeLabel = h("span", { class: "size" }, formatSize(file.size));
   const name = h("span", { class: "grow" }, h("strong", { class: "clip", dir: "auto" }, file.name), bar);
   const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Cancel ${file.name}` }, icon("close"));
   const element = h("li", null, icon(iconNameForEntry({ entry_type: 2, content_type: file.type })), name, sizeLabel, stop);
@@ -103,7 +103,7 @@ function createFileUpload(file, path) {
   };
   const onProgress = (/** @type {number} */ sent) => {
     bar.value = sent;
-    sizeLabel.textContent = sent < file.size ? t`${size(sent)} of ${size(file.size)}` : size(file.size);
+    sizeLabel.textContent = sent < file.size ? t`${formatSize(sent)} of ${formatSize(file.size)}` : formatSize(file.size);
   };
   const finish = (/** @type {string} */ errorText) => {
     bar.remove();

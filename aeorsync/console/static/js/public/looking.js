@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, size, some } from "../parts/words.js";
+import { date, formatSize, some } from "../parts/words.js";
 import { preview } from "../files/preview.js";
 import { visible } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
@@ -70,7 +70,7 @@ function describeTotals(items) {
   const isComplete = items.every((item) => item.entry_type !== FOLDER_ENTRY_TYPE || item.files !== null);
   const files = items.reduce((sum, item) => sum + (item.entry_type === FOLDER_ENTRY_TYPE ? (item.files ?? 0) : 1), 0);
   const bytes = items.reduce((sum, item) => sum + (item.size ?? 0), 0);
-  return isComplete ? `${some(files, "file")}, ${size(bytes)}` : some(items.length, "item");
+  return isComplete ? `${some(files, "file")}, ${formatSize(bytes)}` : some(items.length, "item");
 }
 
 /** @param {Item} item @param {string[]} names where it is */
@@ -90,7 +90,7 @@ function entryRow(item, names) {
       h("strong", { class: "clip", dir: "auto" }, visible(name)),
       isFolder && files !== null && h("small", null, some(files, "file")),
     ),
-    !isFolder && h("span", { class: "size" }, size(bytes)),
+    !isFolder && h("span", { class: "size" }, formatSize(bytes)),
     h(
       "button",
       { class: "quiet only-icon", "aria-label": t`Download ${visible(name)}`, onclick: withBusyButton(() => download(path)) },
@@ -105,7 +105,7 @@ async function fileView(listing, names, signal) {
   const type = item.content_type ?? "";
   const url = `${place(names)}?preview=1`;
   const preview = listing.has_previews && (await preview({ url, name: item.name, type, size: item.size ?? 0 }, signal));
-  const summary = [size(item.size), item.mtime ? date(item.mtime) : ""].filter(Boolean).join(", ");
+  const summary = [formatSize(item.size), item.mtime ? date(item.mtime) : ""].filter(Boolean).join(", ");
   return [
     pageHeader(names, names.length ? item.name : listing.title, summary, t`Download`),
     preview ? h("figure", { class: "preview" }, preview) : h("p", { class: "soft" }, t`No preview is available, but you can download the file.`),

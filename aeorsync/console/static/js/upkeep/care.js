@@ -6,7 +6,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { size, some } from "../parts/words.js";
+import { formatSize, some } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */
@@ -72,7 +72,7 @@ async function openGarbageCollectionDialog(start) {
     const { reclaimed_bytes: bytes, held_back: reason } = await dryRun(purgeCheckbox.checked);
     replaceContent(
       estimate,
-      bytes ? h("strong", null, t`${size(bytes)} can be freed.`) : t`There is no space to free right now.`,
+      bytes ? h("strong", null, t`${formatSize(bytes)} can be freed.`) : t`There is no space to free right now.`,
       reason && ` ${reason}`,
     );
     free.disabled = !bytes;

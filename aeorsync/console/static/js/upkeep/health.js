@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { count, list, long, size, some } from "../parts/words.js";
+import { count, list, long, formatSize, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
@@ -37,7 +37,7 @@ export function health(stats, tasks) {
       { class: "facts" },
       statistic(t`Files and folders`, count(counts.entries - counts.system_entries)),
       statistic(t`Snapshots`, count(counts.snapshots)),
-      statistic(t`Memory`, size(memory.resident_bytes)),
+      statistic(t`Memory`, formatSize(memory.resident_bytes)),
       statistic(t`Uptime`, long(identity.uptime_ms)),
       statistic(t`Version`, identity.version),
     ),
@@ -48,7 +48,7 @@ export function health(stats, tasks) {
 function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPeers, laggy_peers: laggingPeers } }, tasks) {
   /** @type {HealthWarning[]} */
   const reasons = [];
-  const left = t`${size(sizes.disk_free)} of disk space left.`;
+  const left = t`${formatSize(sizes.disk_free)} of disk space left.`;
   if (status === "unhealthy")
     reasons.push({ text: t`${left} New files will soon be rejected. Free up space below, or move to a larger disk.` });
   if (status === "degraded") reasons.push({ text: t`${left} Free up space below before the disk is full.` });
@@ -80,7 +80,7 @@ function diskUsageBar(nodeBytes, total, free) {
     return part;
   };
   const legend = (/** @type {string} */ kind, /** @type {string} */ what, /** @type {number} */ bytes) =>
-    h("li", null, h("i", { class: kind }), `${what} ${size(bytes)}`);
+    h("li", null, h("i", { class: kind }), `${what} ${formatSize(bytes)}`);
   return h(
     "div",
     { class: "room" },
@@ -93,7 +93,7 @@ function diskUsageBar(nodeBytes, total, free) {
     ),
     h(
       "ul",
-      { "aria-label": t`${size(total)} disk` },
+      { "aria-label": t`${formatSize(total)} disk` },
       legend("own", t`Node data`, nodeBytes),
       legend("others", t`Other data`, others),
       legend("free", t`Free`, free),

@@ -1,6 +1,6 @@
 /** Names and descriptions of background jobs. */
 import { t } from "../parts/texts.js";
-import { size, some } from "../parts/words.js";
+import { formatSize, some } from "../parts/words.js";
 
 /** @type {Record<string, {name: string, why: string}>} */
 export const JOBS = {
@@ -31,7 +31,7 @@ export function outcome(result) {
   }
   if (result.held_back) return String(result.held_back);
   if ("freed_bytes" in result)
-    return figure("freed_bytes") ? t`${size(figure("freed_bytes"))} freed` : t`Nothing to free`;
+    return figure("freed_bytes") ? t`${formatSize(figure("freed_bytes"))} freed` : t`Nothing to free`;
   if ("snapshots_pruned" in result)
     return figure("snapshots_pruned")
       ? t`${some(figure("snapshots_pruned"), "old snapshot")} removed`

@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { count, list, nameOf, size, some } from "../../parts/words.js";
+import { count, list, nameOf, formatSize, some } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
@@ -205,7 +205,7 @@ function describeSpeed(batches) {
   const seconds = (now - since.at) / 1000;
   const left = ((all - sent) / (sent - since.sent)) * seconds;
   const remainingText = left < 60 ? t`less than a minute left` : t`${some(Math.ceil(left / 60), "minute")} left`;
-  return t`${size(sent)} of ${size(all)}${seconds > 3 && left >= 0 && Number.isFinite(left) ? ` · ${remainingText}` : ""}`;
+  return t`${formatSize(sent)} of ${formatSize(all)}${seconds > 3 && left >= 0 && Number.isFinite(left) ? ` · ${remainingText}` : ""}`;
 }
 
 function finishUploads() {

@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
-import { count, list, nameOf, size, some } from "../../parts/words.js";
+import { count, list, nameOf, formatSize, some } from "../../parts/words.js";
 import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
@@ -28,9 +28,9 @@ export function parcelRow(batch, actions) {
   const update = () => {
     if (progress && all) progress.value = batch.sent / all;
     line.textContent = {
-      waits: t`Queued · ${size(all)}`,
-      goes: batch.sent < all ? t`${size(batch.sent)} of ${size(all)}` : t`Saving…`,
-      done: t`Uploaded · ${size(all)}`,
+      waits: t`Queued · ${formatSize(all)}`,
+      goes: batch.sent < all ? t`${formatSize(batch.sent)} of ${formatSize(all)}` : t`Saving…`,
+      done: t`Uploaded · ${formatSize(all)}`,
       failed: batch.problem,
     }[state];
   };
@@ -59,7 +59,7 @@ export const remainder = (record, actions) =>
       h(
         "small",
         null,
-        t`${some(record.left, "file")} (${size(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
+        t`${some(record.left, "file")} (${formatSize(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
       ),
       h(
         "div",
