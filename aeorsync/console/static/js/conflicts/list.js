@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { count, folderOf, list as listed, nameOf } from "../parts/words.js";
+import { formatNumber, folderOf, list as listed, nameOf } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { nodeOf, personOf } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";
@@ -51,7 +51,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
     box.checked = selected.size > 0 && selected.size === items.length;
     box.indeterminate = selected.size > 0 && !box.checked;
     resolve.disabled = !selected.size;
-    label.textContent = selected.size ? t`${count(selected.size)} selected` : t`Select all`;
+    label.textContent = selected.size ? t`${formatNumber(selected.size)} selected` : t`Select all`;
   };
   box.onchange = () => {
     selected.clear();
@@ -97,9 +97,9 @@ export function conflictList(folder, link, onChanged, isPrivate) {
       folderSelect.hidden = folders.length < 2;
       replaceContent(
         folderSelect,
-        h("option", { value: "", selected: !folder }, t`All folders (${count(items.length)})`),
+        h("option", { value: "", selected: !folder }, t`All folders (${formatNumber(items.length)})`),
         folders.map(([name, size]) =>
-          h("option", { value: name, selected: name === folder }, `${visible(name)} (${count(size)})`),
+          h("option", { value: name, selected: name === folder }, `${visible(name)} (${formatNumber(size)})`),
         ),
       );
       replaceContent(

@@ -2,7 +2,7 @@
 import { ApiError, requestJson, asSentence } from "../parts/api.js";
 import { showError, showProgressNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { count } from "../parts/words.js";
+import { formatNumber } from "../parts/words.js";
 
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
 const DEFAULT_CONCURRENCY = 4;
@@ -65,10 +65,10 @@ export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
   };
   while (next < items.length && !isStopped) {
     await Promise.all(items.slice(next, (next += concurrency)).map(runOne));
-    progressNotice.setText(t`${count(done.length)} of ${count(items.length)} done`);
+    progressNotice.setText(t`${formatNumber(done.length)} of ${formatNumber(items.length)} done`);
   }
   progressNotice.end();
   const left = items.length - done.length;
-  if (left) showError(new Error(t`Not completed: ${count(left)} of ${count(items.length)}. ${firstError}`));
+  if (left) showError(new Error(t`Not completed: ${formatNumber(left)} of ${formatNumber(items.length)}. ${firstError}`));
   return done;
 }

@@ -2,7 +2,7 @@
 import { table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { count, dated, formatSize } from "../parts/words.js";
+import { formatNumber, dated, formatSize } from "../parts/words.js";
 import { visible } from "./names.js";
 
 /** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
@@ -16,7 +16,7 @@ export function printWhole(container, listing, signal) {
     });
     const isIncomplete = listing.isOpen || entries.length < listing.length;
     paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
-    if (isIncomplete) paper.prepend(h("p", null, t`This list is incomplete. Only ${count(entries.length)} rows were loaded.`));
+    if (isIncomplete) paper.prepend(h("p", null, t`This list is incomplete. Only ${formatNumber(entries.length)} rows were loaded.`));
     container.append(paper);
   };
   addEventListener("beforeprint", fill, { signal });

@@ -8,7 +8,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { count, dated, list, nameOf } from "../parts/words.js";
+import { formatNumber, dated, list, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
 
 /**
@@ -99,11 +99,11 @@ function timelineView(path, { entries, next }, loadEarlier) {
 /** @param {TimelineEntry} entry */
 const describeChangeCounts = ({ restored, added, changed, renamed, deleted }) =>
   [
-    restored && t`${count(restored)} restored`,
-    added && t`${count(added)} added`,
-    changed && t`${count(changed)} modified`,
-    renamed && t`${count(renamed)} renamed`,
-    deleted && t`${count(deleted)} deleted`,
+    restored && t`${formatNumber(restored)} restored`,
+    added && t`${formatNumber(added)} added`,
+    changed && t`${formatNumber(changed)} modified`,
+    renamed && t`${formatNumber(renamed)} renamed`,
+    deleted && t`${formatNumber(deleted)} deleted`,
   ]
     .filter(Boolean)
     .join(", ");

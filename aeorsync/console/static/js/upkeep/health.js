@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { count, list, long, formatSize, some } from "../parts/words.js";
+import { formatNumber, list, long, formatSize, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
@@ -35,8 +35,8 @@ export function health(stats, tasks) {
     h(
       "dl",
       { class: "facts" },
-      statistic(t`Files and folders`, count(counts.entries - counts.system_entries)),
-      statistic(t`Snapshots`, count(counts.snapshots)),
+      statistic(t`Files and folders`, formatNumber(counts.entries - counts.system_entries)),
+      statistic(t`Snapshots`, formatNumber(counts.snapshots)),
       statistic(t`Memory`, formatSize(memory.resident_bytes)),
       statistic(t`Uptime`, long(identity.uptime_ms)),
       statistic(t`Version`, identity.version),
@@ -62,7 +62,7 @@ function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPee
   if (lost) {
     const damaged = t`${some(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
     const shown = files.slice(0, MAX_NAMED_FILES).map(visible);
-    const more = files.length > MAX_NAMED_FILES ? [t`${count(files.length - MAX_NAMED_FILES)} more`] : [];
+    const more = files.length > MAX_NAMED_FILES ? [t`${formatNumber(files.length - MAX_NAMED_FILES)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";
     reasons.push({ text: [damaged, unreadable, verify].filter(Boolean).join(" ") });
   }

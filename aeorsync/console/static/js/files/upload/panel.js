@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { count, list, nameOf, formatSize, some } from "../../parts/words.js";
+import { formatNumber, list, nameOf, formatSize, some } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
@@ -148,7 +148,7 @@ function renderPanel() {
     ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, nameOf(path))),
   );
   unreadableWarning.hidden = !unreadablePaths.length;
-  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${list(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${count(unreadablePaths.length - 3)} more` : ""}.`;
+  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${list(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
   renderRows(batches, left);
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }
@@ -173,7 +173,7 @@ function renderRows(batches, left) {
     const actions = { choose: () => reselectFiles?.(kept), forget: () => (forget(kept.id), scheduleRender()) };
     if (!renderedRows.has(kept.id)) renderedRows.set(kept.id, { element: remainder(kept, actions) });
   }
-  overflowRow.textContent = batches.length > shown.length ? t`and ${count(batches.length - shown.length)} more` : "";
+  overflowRow.textContent = batches.length > shown.length ? t`and ${formatNumber(batches.length - shown.length)} more` : "";
   const elements = [...wanted].map((key) => /** @type {HTMLElement} */ (renderedRows.get(key)?.element));
   if (overflowRow.textContent) elements.push(overflowRow);
   else overflowRow.remove();
@@ -186,7 +186,7 @@ const countFiles = (batches) => batches.reduce((all, batch) => all + batch.files
 
 /** @param {number} stored @param {number} all @param {boolean} isRunning */
 const describeProgress = (stored, all, isRunning) =>
-  isRunning && all === 1 ? t`Uploading 1 file` : t`${count(stored)} of ${some(all, "file")} uploaded`;
+  isRunning && all === 1 ? t`Uploading 1 file` : t`${formatNumber(stored)} of ${some(all, "file")} uploaded`;
 
 /** @param {number} stored */
 const describeResult = (stored) =>

@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
-import { count, list, nameOf, formatSize, some } from "../../parts/words.js";
+import { formatNumber, list, nameOf, formatSize, some } from "../../parts/words.js";
 import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
@@ -22,7 +22,7 @@ export function parcelRow(batch, actions) {
   const { files, folders, state, size: all } = batch;
   const more = files.length + folders.length - 1;
   const first = visible(nameOf(files[0]?.path ?? folders[0]));
-  const name = more ? t`${first} and ${count(more)} more` : first;
+  const name = more ? t`${first} and ${formatNumber(more)} more` : first;
   const progress = state === "goes" ? progressBar(t`Upload of ${name}`, null) : null;
   const line = h("small", { class: state === "failed" ? "refused" : "clip" });
   const update = () => {
