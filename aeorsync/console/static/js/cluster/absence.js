@@ -5,7 +5,7 @@ import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, some } from "../parts/words.js";
+import { date, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Absence} Absence */
 
@@ -15,7 +15,7 @@ export const missed = ({ since, files }) =>
     ? t`Offline since ${date(since)}. Another node must respond before the deleted files can be identified.`
     : files === 1
       ? t`Offline since ${date(since)}. 1 file that was deleted on other nodes is still on this node.`
-      : t`Offline since ${date(since)}. ${some(files, "file")} that were deleted on other nodes are still on this node.`;
+      : t`Offline since ${date(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
 
 /** @param {Absence} absence */
 export function askAboutAbsence(absence) {
@@ -31,14 +31,14 @@ export function askAboutAbsence(absence) {
           showNotice(
             choice === "keep"
               ? t`The files are kept and will be restored on all nodes.`
-              : t`Deleted ${some(deleted, "file")} on this node. You can restore deleted files on the Files page.`,
+              : t`Deleted ${formatCount(deleted, "file")} on this node. You can restore deleted files on the Files page.`,
           );
           dispatchEvent(new Event(PEERS_CHANGED_EVENT));
         });
       return [
         h("p", null, missed(absence)),
         examples.length > 0 && h("ul", { class: "paths", tabindex: 0 }, examples.map((path) => h("li", null, path))),
-        more > 0 && examples.length > 0 && h("p", { class: "soft" }, t`and ${some(more, "other")}`),
+        more > 0 && examples.length > 0 && h("p", { class: "soft" }, t`and ${formatCount(more, "other")}`),
         h("p", { class: "soft" }, t`This node will not sync until you decide. Files edited on this node in the meantime are kept either way.`),
         h(
           "footer",

@@ -4,7 +4,7 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { some } from "../parts/words.js";
+import { formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */
 
@@ -21,8 +21,8 @@ export async function exchange(direction, peer) {
   const failed = results.find((result) => !result.ok);
   if (failed) throw new Error(failed.error);
   const applied = results.reduce((sum, result) => sum + (result.operations_applied ?? 0), 0);
-  const moved = applied ? `${some(applied, "change")} ${direction === "pull" ? t`received` : t`sent`}.` : "";
-  const missing = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
+  const moved = applied ? `${formatCount(applied, "change")} ${direction === "pull" ? t`received` : t`sent`}.` : "";
+  const missing = skipped.length ? t`${formatCount(skipped.length, "node")} could not be contacted.` : "";
   showNotice([moved || (results.length ? t`Nothing was missing.` : ""), missing].filter(Boolean).join(" "));
 }
 
@@ -32,7 +32,7 @@ export async function compareAll(peer) {
   if (skipped.length || !results[0]?.ok)
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
   const [{ keys_repaired: repaired, equal }] = results;
-  if (repaired) showNotice(t`${some(repaired, "difference")} repaired.`);
+  if (repaired) showNotice(t`${formatCount(repaired, "difference")} repaired.`);
   else if (equal) showNotice(t`${peerName(peer)} is identical to this node.`);
   else showNotice(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
 }

@@ -6,7 +6,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, long, formatSize, some } from "../parts/words.js";
+import { list, long, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").Work} Work */
 
@@ -53,13 +53,13 @@ function placementStatusCell(work, isReplaced) {
     return [statusBadge("bad", t`Leaving`), detailText(t`Some deleted files or previous versions exist only on this node.`)];
   if (leaving.done) return [statusBadge("good", t`Safe to shut down`)];
   if (leaving.leaving) {
-    const left = leaving.files ? t`${some(leaving.files, "file")} (${formatSize(leaving.bytes)}) left to transfer.` : "";
+    const left = leaving.files ? t`${formatCount(leaving.files, "file")} (${formatSize(leaving.bytes)}) left to transfer.` : "";
     return [statusBadge("waiting", t`Leaving`), detailText(leaving.problem ? `${capitalize(leaving.problem)}.` : left)];
   }
   if (!moves.lacking) return [statusBadge("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
   const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
-  const text = t`${some(moves.lacking, "file")} (${formatSize(moves.lacking_bytes)}) to download${time}.`;
+  const text = t`${formatCount(moves.lacking, "file")} (${formatSize(moves.lacking_bytes)}) to download${time}.`;
   return [statusBadge(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capitalize(moves.problem)}.`)];
 }
 

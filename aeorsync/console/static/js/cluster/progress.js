@@ -2,7 +2,7 @@
 import { progressBar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, long, nameOf, formatSize, some } from "../parts/words.js";
+import { formatNumber, long, nameOf, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Progress} Progress */
 
@@ -19,7 +19,7 @@ export function progress(
   const speed = elapsedMs > MIN_ESTIMATE_MS && bytesDone ? (bytesDone * 1000) / elapsedMs : 0;
   const left = speed && bytes ? ((bytes - bytesDone) / speed) * 1000 : 0;
   const details = [
-    all ? t`${formatNumber(done)} of ${some(all, "file")}` : some(done, "file"),
+    all ? t`${formatNumber(done)} of ${formatCount(all, "file")}` : formatCount(done, "file"),
     bytes ? t`${formatSize(bytesDone)} of ${formatSize(bytes)}` : bytesDone > 0 && formatSize(bytesDone),
     speed > 0 && `${formatSize(speed)}/s`,
     left > MIN_ESTIMATE_MS && t`${long(left)} left`,

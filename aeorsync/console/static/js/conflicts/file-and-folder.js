@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { nameOf, formatSize, some } from "../parts/words.js";
+import { nameOf, formatSize, formatCount } from "../parts/words.js";
 import { keepBoth } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict */
@@ -17,7 +17,7 @@ export async function fileAndFolder(conflict, signal) {
   /** @type {import("../shapes.js").Page} */
   const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
-  const inside = t`Contains ${some(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
+  const inside = t`Contains ${formatCount(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
   return [
     h(
       "div",

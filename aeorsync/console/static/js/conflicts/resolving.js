@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
-import { list, nameOf, some } from "../parts/words.js";
+import { list, nameOf, formatCount } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
 
@@ -41,7 +41,7 @@ export async function undo(resolution) {
         json: { undo: Object.fromEntries(paths.slice(from, from + MAX_PATHS_PER_REQUEST)) },
       });
       const left = items.filter((item) => !item.resolved);
-      if (left.length) throw new Error(`${some(left.length, "file")} ${t`left unchanged`}: ${left[0].error}.`);
+      if (left.length) throw new Error(`${formatCount(left.length, "file")} ${t`left unchanged`}: ${left[0].error}.`);
     }
   }
   decisions.splice(decisions.indexOf(resolution), 1);
@@ -114,5 +114,5 @@ export async function resolveMany(conflicts, choose) {
     const { version } = await postResolution(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });
     versions[conflict.path] = version;
   });
-  if (done.length) recordResolution(t`${some(done.length, "conflict")} resolved.`, versions);
+  if (done.length) recordResolution(t`${formatCount(done.length, "conflict")} resolved.`, versions);
 }

@@ -8,7 +8,7 @@ import { emptyState } from "../parts/bits.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, nameOf, quoted, formatSize, some } from "../parts/words.js";
+import { list, nameOf, quoted, formatSize, formatCount } from "../parts/words.js";
 
 const PAGE_SIZE = 10_000;
 
@@ -102,7 +102,7 @@ export function privateFolder(root, snapshot, signal) {
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
-    card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${formatSize(bytes)}`);
+    card.querySelector("h2")?.replaceChildren(t`Private folder: ${formatCount(files, "file")}, ${formatSize(bytes)}`);
   // A key may have access to the marker file but not to the store.
   measureStore(storeOf(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || showError(error));
   return card;

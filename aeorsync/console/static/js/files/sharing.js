@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
-import { dayOf, formatSize, some, when } from "../parts/words.js";
+import { dayOf, formatSize, formatCount, when } from "../parts/words.js";
 import { who } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
@@ -152,7 +152,7 @@ function drawLinks(container, keys, isFolder) {
  * @param {Key} key @param {PublicLink} link
  */
 export function used(key, link) {
-  const times = link.hand_in ? link.handed_in && t`${some(link.handed_in, "file")} uploaded` : link.downloads && some(link.downloads, "download");
+  const times = link.hand_in ? link.handed_in && t`${formatCount(link.handed_in, "file")} uploaded` : link.downloads && formatCount(link.downloads, "download");
   return [
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
     link.has_password && t`password`,

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, list, nameOf, formatSize, some, spoken } from "../parts/words.js";
+import { date, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -66,7 +66,7 @@ export async function showFile(main, path, selected, signal) {
 function historyHeading(path, { now, olds: previousVersions }) {
   const folder = folderOf(path);
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
-  const many = previousVersions.length ? some(previousVersions.length, "previous version") : t`No previous versions`;
+  const many = previousVersions.length ? formatCount(previousVersions.length, "previous version") : t`No previous versions`;
   return pageHeading(
     visible(nameOf(path)),
     [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, folderOf, list, nameOf, formatSize, some, spoken } from "../parts/words.js";
+import { formatNumber, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -94,7 +94,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
       t`Changes to apply`,
       [h("button", { class: "primary", onclick: act }, icon("undo"), t`Restore this state`)],
       h("ul", { class: "lines" }, rows),
-      changed > changes.length && h("p", { class: "soft" }, t`Showing the first of ${some(changed, "change")}.`),
+      changed > changes.length && h("p", { class: "soft" }, t`Showing the first of ${formatCount(changed, "change")}.`),
     ),
   ];
 }
@@ -118,9 +118,9 @@ async function restoreToTime(path, at) {
   const { changed, before, stays: unrestoredCount, unknown, private: skippedPrivate } = await postRestore(path, { at });
   const complete =
     path === "/"
-      ? t`Restored all files as they were ${spoken(at)}: ${some(changed, "change")}.`
-      : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${some(changed, "change")}.`;
-  const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
+      ? t`Restored all files as they were ${spoken(at)}: ${formatCount(changed, "change")}.`
+      : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${formatCount(changed, "change")}.`;
+  const partial = t`Partially restored: ${formatCount(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
   if (before && changed) offerUndo(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
   else showNotice(text + stayed(skippedPrivate));

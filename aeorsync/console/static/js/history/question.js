@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, nameOf, formatSize, some } from "../parts/words.js";
+import { date, folderOf, nameOf, formatSize, formatCount } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -75,7 +75,7 @@ export async function showQuestion(main, query, signal) {
       );
     replaceContent(
       container,
-      h("p", { class: "unseen", role: "status" }, some(all.length, "match", "matches")),
+      h("p", { class: "unseen", role: "status" }, formatCount(all.length, "match", "matches")),
       group(t`Deleted`, rows.slice(0, deleted.items.length), deleted.total > MAX_RESULTS),
       group(t`Existing files`, rows.slice(deleted.items.length), !!existing.next),
       !all.length && emptyState("search", t`No results for “${name}”`, NO_RESULTS_HINT),
@@ -144,7 +144,7 @@ async function versionsNearDay(entry, day, signal) {
     "ul",
     { class: "near" },
     rows,
-    rest > 0 && h("li", null, h("a", { href: historyLink(path) }, `${some(rest, "more version")}`)),
+    rest > 0 && h("li", null, h("a", { href: historyLink(path) }, `${formatCount(rest, "more version")}`)),
   );
 }
 

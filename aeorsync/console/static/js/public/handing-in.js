@@ -5,7 +5,7 @@ import { readDroppedItems } from "../parts/dropped.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatSize, some } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/words.js";
 import { HOME } from "./link.js";
 
 /** @typedef {import("../parts/dropped.js").LocalFile} LocalFile */
@@ -29,7 +29,7 @@ export function handIn(listing) {
     running -= 1;
     if (!running && !queued.length) {
       const failedCount = rows.querySelectorAll(".bad").length;
-      announce(failedCount ? t`Not uploaded: ${some(failedCount, "file")}.` : t`All files uploaded.`);
+      announce(failedCount ? t`Not uploaded: ${formatCount(failedCount, "file")}.` : t`All files uploaded.`);
     }
     next();
   };
@@ -55,7 +55,7 @@ export function handIn(listing) {
     area.classList.remove("over");
     const { files, unreadable } = await readDroppedItems(event, "/", () => {});
     enqueue(files);
-    if (unreadable.length) showNotice(t`${some(unreadable.length, "file")} could not be read on this device.`);
+    if (unreadable.length) showNotice(t`${formatCount(unreadable.length, "file")} could not be read on this device.`);
   };
   const over = (/** @type {DragEvent} */ event) => {
     event.preventDefault();

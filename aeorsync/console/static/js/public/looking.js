@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, formatSize, some } from "../parts/words.js";
+import { date, formatSize, formatCount } from "../parts/words.js";
 import { preview } from "../files/preview.js";
 import { visible } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
@@ -36,7 +36,7 @@ function folderView(listing, names, signal) {
   const end = h("p", { class: "soft", role: "status" });
   const searchInput = h("input", { type: "search", "aria-label": t`Search by name`, placeholder: t`Search by name`, autocomplete: "off" });
   const appendRows = (count = ROWS_PER_RENDER) => rows.append(...found.slice(rows.childElementCount, rows.childElementCount + count).map((item) => entryRow(item, names)));
-  const updateSummary = () => (summary.textContent = listing.next ? t`${some(listing.items.length, "item")} so far…` : describeTotals(items));
+  const updateSummary = () => (summary.textContent = listing.next ? t`${formatCount(listing.items.length, "item")} so far…` : describeTotals(items));
   const draw = (count = ROWS_PER_RENDER) => {
     const text = searchInput.value.trim().toLowerCase();
     found = items.filter(({ name }) => name.toLowerCase().includes(text));
@@ -70,7 +70,7 @@ function describeTotals(items) {
   const isComplete = items.every((item) => item.entry_type !== FOLDER_ENTRY_TYPE || item.files !== null);
   const files = items.reduce((sum, item) => sum + (item.entry_type === FOLDER_ENTRY_TYPE ? (item.files ?? 0) : 1), 0);
   const bytes = items.reduce((sum, item) => sum + (item.size ?? 0), 0);
-  return isComplete ? `${some(files, "file")}, ${formatSize(bytes)}` : some(items.length, "item");
+  return isComplete ? `${formatCount(files, "file")}, ${formatSize(bytes)}` : formatCount(items.length, "item");
 }
 
 /** @param {Item} item @param {string[]} names where it is */
@@ -88,7 +88,7 @@ function entryRow(item, names) {
       "a",
       { class: "grow", href: place(path), "data-inside": true },
       h("strong", { class: "clip", dir: "auto" }, visible(name)),
-      isFolder && files !== null && h("small", null, some(files, "file")),
+      isFolder && files !== null && h("small", null, formatCount(files, "file")),
     ),
     !isFolder && h("span", { class: "size" }, formatSize(bytes)),
     h(

@@ -6,7 +6,7 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
+import { nameOf, snapshotName, formatCount, spoken } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 
@@ -16,14 +16,14 @@ export async function restoreAll({ id, name, created_at: at }) {
   if (!(await confirmDialog({ title: t`Restore “${snapshotName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
-  const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(skippedPrivate);
+  const done = (changed ? t`Restored ${formatCount(changed, "file")}.` : same) + stayed(skippedPrivate);
   offerUndo(done, id, [["/", before]], skippedPrivate);
 }
 
 /** @param {Snapshot} snapshot @param {string} path */
 export async function restorePath({ id }, path) {
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { id } });
-  const restoredText = changed > 1 ? t`Restored ${nameOf(path)} (${some(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
+  const restoredText = changed > 1 ? t`Restored ${nameOf(path)} (${formatCount(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
   const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(skippedPrivate);
   offerUndo(done, id, [[path, before]], skippedPrivate);
 }
@@ -62,6 +62,6 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
       ? requestJson("POST", "/versions/restore", { json: { name } })
       : requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { snapshot: name } }),
   );
-  if (done.length > 1) showNotice(t`Reverted ${some(done.length, "item")}.`);
+  if (done.length > 1) showNotice(t`Reverted ${formatCount(done.length, "item")}.`);
   else for (const [path] of done) showNotice(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);
 }

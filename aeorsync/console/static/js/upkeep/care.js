@@ -6,7 +6,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatSize, some } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */
@@ -53,12 +53,12 @@ async function repairFromPeers() {
   const failed = results.filter(({ ok }) => !ok);
   const repairedCount = results.reduce((sum, { keys_repaired: keys }) => sum + keys, 0);
   if (failed.length)
-    throw new Error(t`${some(failed.length, "node")} could not be compared. See the Cluster page for details.`);
+    throw new Error(t`${formatCount(failed.length, "node")} could not be compared. See the Cluster page for details.`);
   if (!results.length) return showNotice(skipped.length ? t`No other nodes are reachable.` : t`There are no other nodes.`);
-  const fetched = repairedCount ? t`Downloaded ${some(repairedCount, "file")} missing from this node.` : "";
-  const skippedText = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
+  const fetched = repairedCount ? t`Downloaded ${formatCount(repairedCount, "file")} missing from this node.` : "";
+  const skippedText = skipped.length ? t`${formatCount(skipped.length, "node")} could not be contacted.` : "";
   const found = [fetched, skippedText].filter(Boolean).join(" ") || t`No files are missing from this node.`;
-  showNotice(t`Compared with ${some(results.length, "node")}. ${found}`);
+  showNotice(t`Compared with ${formatCount(results.length, "node")}. ${found}`);
 }
 
 /** Previews how much space would be freed. @param {(task: string, json: object) => Promise<void>} start */

@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, list, long, formatSize, some } from "../parts/words.js";
+import { formatNumber, list, long, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
@@ -53,14 +53,14 @@ function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPee
     reasons.push({ text: t`${left} New files will soon be rejected. Free up space below, or move to a larger disk.` });
   if (status === "degraded") reasons.push({ text: t`${left} Free up space below before the disk is full.` });
   const cluster = { href: "#/cluster", label: t`View details` };
-  if (unhealthyPeers) reasons.push({ text: t`This node cannot currently pull from ${some(unhealthyPeers, "node")}.`, ...cluster });
-  if (laggingPeers) reasons.push({ text: t`Changes from ${some(laggingPeers, "node")} are delayed.`, ...cluster });
+  if (unhealthyPeers) reasons.push({ text: t`This node cannot currently pull from ${formatCount(unhealthyPeers, "node")}.`, ...cluster });
+  if (laggingPeers) reasons.push({ text: t`Changes from ${formatCount(laggingPeers, "node")} are delayed.`, ...cluster });
   const check = tasks.find((task) => task.task_type === "verify" && task.result);
   const lost = Number(check?.result?.damaged_chunks ?? 0) - Number(check?.result?.recovered_chunks ?? 0);
   const files = /** @type {string[]} */ (check?.result?.unreadable_files ?? []);
   const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
   if (lost) {
-    const damaged = t`${some(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
+    const damaged = t`${formatCount(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
     const shown = files.slice(0, MAX_NAMED_FILES).map(visible);
     const more = files.length > MAX_NAMED_FILES ? [t`${formatNumber(files.length - MAX_NAMED_FILES)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";

@@ -1,6 +1,6 @@
 /** Names and descriptions of background jobs. */
 import { t } from "../parts/texts.js";
-import { formatSize, some } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/words.js";
 
 /** @type {Record<string, {name: string, why: string}>} */
 export const JOBS = {
@@ -23,10 +23,10 @@ export function outcome(result) {
   if (!result) return "";
   if ("damaged_chunks" in result) {
     const left = figure("damaged_chunks") - figure("recovered_chunks");
-    if (left) return t`${some(left, "damaged chunk")} not available on any other node`;
+    if (left) return t`${formatCount(left, "damaged chunk")} not available on any other node`;
     if (figure("damaged_nodes")) return t`The database has damaged records (${figure("damaged_nodes")})`;
     return figure("damaged_chunks")
-      ? t`${some(figure("damaged_chunks"), "damaged chunk")} repaired`
+      ? t`${formatCount(figure("damaged_chunks"), "damaged chunk")} repaired`
       : t`No damage found`;
   }
   if (result.held_back) return String(result.held_back);
@@ -34,7 +34,7 @@ export function outcome(result) {
     return figure("freed_bytes") ? t`${formatSize(figure("freed_bytes"))} freed` : t`Nothing to free`;
   if ("snapshots_pruned" in result)
     return figure("snapshots_pruned")
-      ? t`${some(figure("snapshots_pruned"), "old snapshot")} removed`
+      ? t`${formatCount(figure("snapshots_pruned"), "old snapshot")} removed`
       : t`Nothing to remove`;
   if ("snapshot" in result) return result.snapshot ? t`Created` : t`No changes`;
   return "";

@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, list, nameOf, formatSize, some } from "../../parts/words.js";
+import { formatNumber, list, nameOf, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
@@ -186,13 +186,13 @@ const countFiles = (batches) => batches.reduce((all, batch) => all + batch.files
 
 /** @param {number} stored @param {number} all @param {boolean} isRunning */
 const describeProgress = (stored, all, isRunning) =>
-  isRunning && all === 1 ? t`Uploading 1 file` : t`${formatNumber(stored)} of ${some(all, "file")} uploaded`;
+  isRunning && all === 1 ? t`Uploading 1 file` : t`${formatNumber(stored)} of ${formatCount(all, "file")} uploaded`;
 
 /** @param {number} stored */
 const describeResult = (stored) =>
   list([
-    ...(stored || !unchangedCount ? [t`${some(stored, "file")} uploaded`] : []),
-    ...(unchangedCount ? [t`${some(unchangedCount, "file")} already up to date`] : []),
+    ...(stored || !unchangedCount ? [t`${formatCount(stored, "file")} uploaded`] : []),
+    ...(unchangedCount ? [t`${formatCount(unchangedCount, "file")} already up to date`] : []),
   ]);
 
 /** @param {Parcel[]} batches */
@@ -204,7 +204,7 @@ function describeSpeed(batches) {
   const [since] = progressSamples;
   const seconds = (now - since.at) / 1000;
   const left = ((all - sent) / (sent - since.sent)) * seconds;
-  const remainingText = left < 60 ? t`less than a minute left` : t`${some(Math.ceil(left / 60), "minute")} left`;
+  const remainingText = left < 60 ? t`less than a minute left` : t`${formatCount(Math.ceil(left / 60), "minute")} left`;
   return t`${formatSize(sent)} of ${formatSize(all)}${seconds > 3 && left >= 0 && Number.isFinite(left) ? ` · ${remainingText}` : ""}`;
 }
 

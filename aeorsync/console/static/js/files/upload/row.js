@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, list, nameOf, formatSize, some } from "../../parts/words.js";
+import { formatNumber, list, nameOf, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
@@ -59,7 +59,7 @@ export const remainder = (record, actions) =>
       h(
         "small",
         null,
-        t`${some(record.left, "file")} (${formatSize(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
+        t`${formatCount(record.left, "file")} (${formatSize(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
       ),
       h(
         "div",

@@ -3,7 +3,7 @@ import { requestJson } from "../../parts/api.js";
 import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
-import { date, folderOf, join, nameOf, noted, formatSize, some } from "../../parts/words.js";
+import { date, folderOf, join, nameOf, noted, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { isSign, refusal } from "../private.js";
 
@@ -99,7 +99,7 @@ function askOverwriteChoice({ file, path }, old, remainingCount) {
           h("dt", null, t`Your file`),
           sizeAndDate(file.size, file.lastModified),
         ),
-        remainingCount > 0 && h("label", { class: "check" }, all, t`Apply to ${some(remainingCount, "other file")} with different content`),
+        remainingCount > 0 && h("label", { class: "check" }, all, t`Apply to ${formatCount(remainingCount, "other file")} with different content`),
         h(
           "footer",
           null,
