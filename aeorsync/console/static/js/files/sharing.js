@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
-import { dayOf, formatSize, formatCount, when } from "../parts/words.js";
+import { dayOf, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
 import { who } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
@@ -158,7 +158,7 @@ export function used(key, link) {
     link.has_password && t`password`,
     t`expires ${dayOf(key.expires_at)}`,
     times || t`not used yet`,
-    link.last_used_at && t`last used ${when(link.last_used_at)}`,
+    link.last_used_at && t`last used ${formatRelativeTime(link.last_used_at)}`,
     link.state === "resting" && t`suspended because the path no longer exists`,
   ]
     .filter(Boolean)
