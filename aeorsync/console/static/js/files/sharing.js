@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
-import { dayOf, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
+import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
 import { who } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
@@ -92,7 +92,7 @@ const dateInputValue = (daysAhead) => new Date(Date.now() + daysAhead * DAY_MS).
 async function showCreatedLink(url, expiresAt, isUploadLink, isFolder, path, warnings) {
   // Some browsers allow copying only during a click, so the URL also has its own Copy button.
   const isCopied = await copyToClipboard(url).then(() => true, () => false);
-  const until = dayOf(expiresAt);
+  const until = formatDay(expiresAt);
   const what = isUploadLink ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
   const linkList = h("div", { class: "made" });
   drawLinks(linkList, await fetchActiveLinks(path), isFolder);
@@ -156,7 +156,7 @@ export function used(key, link) {
   return [
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
     link.has_password && t`password`,
-    t`expires ${dayOf(key.expires_at)}`,
+    t`expires ${formatDay(key.expires_at)}`,
     times || t`not used yet`,
     link.last_used_at && t`last used ${formatRelativeTime(link.last_used_at)}`,
     link.state === "resting" && t`suspended because the path no longer exists`,

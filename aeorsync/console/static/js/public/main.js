@@ -3,7 +3,7 @@ import { ApiError, isAbortError } from "../parts/api.js";
 import { requireElement, h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { dayOf } from "../parts/words.js";
+import { formatDay } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { handIn } from "./handing-in.js";
 import { below, shared } from "./link.js";
@@ -24,7 +24,7 @@ async function showCurrentPath() {
     if (signal.aborted) return;
     document.title = visible(names.at(-1) ?? listing.title);
     const content = listing.hand_in ? handIn(listing) : await looked(listing, names, signal);
-    if (!signal.aborted) renderPage(content, t`Available until ${dayOf(listing.expires_at)}`);
+    if (!signal.aborted) renderPage(content, t`Available until ${formatDay(listing.expires_at)}`);
   } catch (error) {
     if (isAbortError(error)) return;
     if (error instanceof ApiError && error.status === 401) renderPage([passwordForm()]);
