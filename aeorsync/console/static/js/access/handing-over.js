@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, nameOf, quoted } from "../parts/words.js";
+import { formatDate, nameOf, quoted } from "../parts/words.js";
 import { who } from "../session.js";
 import { grantsOf, inWords } from "./rules.js";
 import { sight } from "./sight.js";
@@ -83,7 +83,7 @@ async function browserInstructions(headers) {
   const { url, expires_at: expiresAt } = await requestJson("POST", "/console/links", { headers });
   return [
     copyableText(url, t`Sign-in link`),
-    h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(expiresAt)}. After that, sign in with the key.`),
+    h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${formatDate(expiresAt)}. After that, sign in with the key.`),
   ];
 }
 

@@ -4,7 +4,7 @@ import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date } from "../parts/words.js";
+import { formatDate } from "../parts/words.js";
 import { who } from "../session.js";
 import { ruleBuilder, ruleChanger } from "./builder.js";
 import { showKey } from "./handing-over.js";
@@ -112,7 +112,7 @@ export async function newKey(onCreated, userId) {
 export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = who().is_root;
   const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
-  const lifetime = h("select", null, h("option", { value: "" }, t`Until ${date(expiresAt)} (unchanged)`), lifetimeOptions());
+  const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(
     t`Edit key`,
     [

@@ -5,17 +5,17 @@ import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, formatCount } from "../parts/words.js";
+import { formatDate, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Absence} Absence */
 
 /** Describes how many files are affected. @param {Absence} absence */
 export const missed = ({ since, files }) =>
   files === null
-    ? t`Offline since ${date(since)}. Another node must respond before the deleted files can be identified.`
+    ? t`Offline since ${formatDate(since)}. Another node must respond before the deleted files can be identified.`
     : files === 1
-      ? t`Offline since ${date(since)}. 1 file that was deleted on other nodes is still on this node.`
-      : t`Offline since ${date(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
+      ? t`Offline since ${formatDate(since)}. 1 file that was deleted on other nodes is still on this node.`
+      : t`Offline since ${formatDate(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
 
 /** @param {Absence} absence */
 export function askAboutAbsence(absence) {

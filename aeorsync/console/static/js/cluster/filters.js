@@ -1,6 +1,6 @@
 /** Converts sync filters between user input, the node's glob patterns and descriptions. */
 import { t } from "../parts/texts.js";
-import { date, list } from "../parts/words.js";
+import { formatDate, list } from "../parts/words.js";
 
 export const EVERYTHING = t`Everything`;
 
@@ -68,7 +68,7 @@ export const terms = (peer) =>
     exchanged(brief(peer.sync_paths), brief(peer.excludes)).slice(0, -1),
     peer.direction === "pull" && t`this node only receives`,
     peer.direction === "push" && t`this node only sends`,
-    peer.start_time && t`no files last modified before ${date(peer.start_time)}`,
+    peer.start_time && t`no files last modified before ${formatDate(peer.start_time)}`,
     (peer.given_paths || peer.given_excludes) && t`the peer does not share all of its files`,
   ]
     .filter(Boolean)

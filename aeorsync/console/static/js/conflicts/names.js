@@ -1,7 +1,7 @@
 /** Names versions by author if that distinguishes them, otherwise by node or time. */
 import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
-import { date } from "../parts/words.js";
+import { formatDate } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
 
@@ -43,7 +43,7 @@ export function namesOf(versions) {
     (/** @type {Version} */ version) => person(version) ?? nodeOf(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
     (/** @type {Version} */ version) => on(version, nodeOf(version)),
-    (/** @type {Version} */ version) => t`the version from ${date(timeOf(version))}`,
+    (/** @type {Version} */ version) => t`the version from ${formatDate(timeOf(version))}`,
   ];
   for (const strategy of namingStrategies) {
     const names = versions.map(strategy);

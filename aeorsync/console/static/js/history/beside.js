@@ -7,7 +7,7 @@ import { preview } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { date, nameOf } from "../parts/words.js";
+import { formatDate, nameOf } from "../parts/words.js";
 
 /** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
 
@@ -28,7 +28,7 @@ export async function beside(path, old, now, signal) {
   if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
   const other = await toConflictVersion(path, now, signal);
   const sides = [
-    { name: t`the version from ${date(old.written)}`, version: one },
+    { name: t`the version from ${formatDate(old.written)}`, version: one },
     { name: t`the current version`, version: other },
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return pictures(path, sides);

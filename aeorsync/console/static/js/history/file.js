@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
+import { formatDate, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -122,7 +122,7 @@ async function comparisonView(path, shown, now, signal) {
     throw error;
   });
   const heading = now
-    ? t`Changes since ${date(shown.written)}`
+    ? t`Changes since ${formatDate(shown.written)}`
     : shown.end === "now"
       ? t`Current version`
       : t`As it was ${spoken(shown.written)}`;
@@ -155,7 +155,7 @@ async function comparisonView(path, shown, now, signal) {
 
 /** @param {string} path @param {Old} fileVersion @param {"left" | "right" | ""} side */
 function versionCard(path, fileVersion, side) {
-  const title = fileVersion.end === "now" ? t`Current` : capitalize(date(fileVersion.written));
+  const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.written));
   const by = fileVersion.end === "deleted" ? "" : fileVersion.by;
   return h(
     "section",

@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, nameOf, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, folderOf, nameOf, formatSize, formatCount } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -101,7 +101,7 @@ async function resultRow(entry, day, signal) {
   const at = Math.min(day ? day + DAY_MS - 1 : Infinity, end - 1, Date.now() - 1);
   const isFolder = type === 3;
   const content = isFolder
-    ? h("a", { class: "button", href: momentLink(path, at) }, t`As it was ${date(at)}`)
+    ? h("a", { class: "button", href: momentLink(path, at) }, t`As it was ${formatDate(at)}`)
     : await versionsNearDay(entry, day, signal);
   return h(
     "li",
@@ -150,7 +150,7 @@ async function versionsNearDay(entry, day, signal) {
 
 /** @param {string} path @param {Old} old @param {boolean} canWrite */
 function versionRow(path, old, canWrite) {
-  const versionLabel = `${nameOf(path)}, ${date(old.written)}`;
+  const versionLabel = `${nameOf(path)}, ${formatDate(old.written)}`;
   return h(
     "li",
     null,

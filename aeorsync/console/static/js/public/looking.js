@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { preview } from "../files/preview.js";
 import { visible } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
@@ -105,7 +105,7 @@ async function fileView(listing, names, signal) {
   const type = item.content_type ?? "";
   const url = `${place(names)}?preview=1`;
   const preview = listing.has_previews && (await preview({ url, name: item.name, type, size: item.size ?? 0 }, signal));
-  const summary = [formatSize(item.size), item.mtime ? date(item.mtime) : ""].filter(Boolean).join(", ");
+  const summary = [formatSize(item.size), item.mtime ? formatDate(item.mtime) : ""].filter(Boolean).join(", ");
   return [
     pageHeader(names, names.length ? item.name : listing.title, summary, t`Download`),
     preview ? h("figure", { class: "preview" }, preview) : h("p", { class: "soft" }, t`No preview is available, but you can download the file.`),

@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
+import { formatDate, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -44,7 +44,7 @@ export async function showSince(main, idOrName, signal) {
           t`Restore all files`,
         ),
       ],
-      h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${date(snapshot.created_at)} · `, summaryLine),
+      h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${formatDate(snapshot.created_at)} · `, summaryLine),
     ),
     container,
   );

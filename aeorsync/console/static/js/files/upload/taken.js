@@ -3,7 +3,7 @@ import { requestJson } from "../../parts/api.js";
 import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
-import { date, folderOf, join, nameOf, noted, formatSize, formatCount } from "../../parts/words.js";
+import { formatDate, folderOf, join, nameOf, noted, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { isSign, refusal } from "../private.js";
 
@@ -87,7 +87,7 @@ function askOverwriteChoice({ file, path }, old, remainingCount) {
       dialog.close();
     };
     const sizeAndDate = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
-      h("dd", null, `${formatSize(bytes)}${at ? `, ${date(at)}` : ""}`);
+      h("dd", null, `${formatSize(bytes)}${at ? `, ${formatDate(at)}` : ""}`);
     const dialog = openDialog(
       t`${visible(nameOf(path))} already exists`,
       () => [
