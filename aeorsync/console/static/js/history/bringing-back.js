@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { nameOf, spoken } from "../parts/words.js";
+import { nameOf, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { pastOf } from "./past.js";
 
@@ -58,7 +58,7 @@ export async function bringBack(path, old) {
   if (!changed) return showNotice(t`${nameOf(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await fetchCurrentVersion(path);
-  const text = t`Restored ${nameOf(path)} as it was ${spoken(old.written)}.`;
+  const text = t`Restored ${nameOf(path)} as it was ${formatTimeInSentence(old.written)}.`;
   if (!done || before === undefined) return showNotice(text);
   offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }

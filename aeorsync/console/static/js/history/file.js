@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
+import { formatDate, folderOf, list, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -125,7 +125,7 @@ async function comparisonView(path, shown, now, signal) {
     ? t`Changes since ${formatDate(shown.written)}`
     : shown.end === "now"
       ? t`Current version`
-      : t`As it was ${spoken(shown.written)}`;
+      : t`As it was ${formatTimeInSentence(shown.written)}`;
   return h(
     "article",
     { class: "card comparison", "aria-label": t`Differences` },

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, folderOf, list, nameOf, formatSize, formatCount, spoken } from "../parts/words.js";
+import { formatNumber, folderOf, list, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -45,7 +45,7 @@ export async function showMoment(main, path, requestedTime, signal) {
   replaceContent(
     main,
     pageHeading(
-      path === "/" ? t`All files as they were ${spoken(at)}` : t`${name} as it was ${spoken(at)}`,
+      path === "/" ? t`All files as they were ${formatTimeInSentence(at)}` : t`${name} as it was ${formatTimeInSentence(at)}`,
       [h("a", { class: "button", href: timelineLink(path) }, icon("history"), t`Timeline`)],
       t`You can preview the changes before restoring.`,
     ),
@@ -77,7 +77,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
   if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
     const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
-    return [emptyState("history", t`No files yet`, t`The first files were added ${spoken(earliest)}.`, later)];
+    return [emptyState("history", t`No files yet`, t`The first files were added ${formatTimeInSentence(earliest)}.`, later)];
   }
   const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
   const warning = `${unknown.length ? text : ""}${stayed(skippedPrivate)}`;
@@ -118,8 +118,8 @@ async function restoreToTime(path, at) {
   const { changed, before, stays: unrestoredCount, unknown, private: skippedPrivate } = await postRestore(path, { at });
   const complete =
     path === "/"
-      ? t`Restored all files as they were ${spoken(at)}: ${formatCount(changed, "change")}.`
-      : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${formatCount(changed, "change")}.`;
+      ? t`Restored all files as they were ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`
+      : t`Restored ${nameOf(path)} as it was ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`;
   const partial = t`Partially restored: ${formatCount(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
   if (before && changed) offerUndo(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
