@@ -2,7 +2,7 @@
 import { table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, dated, formatSize } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js";
 import { visible } from "./names.js";
 
 /** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
@@ -12,7 +12,7 @@ export function printWhole(container, listing, signal) {
     const entries = listing.allAtOnce();
     const rows = entries.map(({ name, path, entry_type: type, mtime, size: bytes }) => {
       const shown = visible(listing.name ? path : name);
-      return type === 3 ? [`${shown}/`, "", ""] : [shown, dated(mtime), formatSize(bytes)];
+      return type === 3 ? [`${shown}/`, "", ""] : [shown, formatAbsoluteTime(mtime), formatSize(bytes)];
     });
     const isIncomplete = listing.isOpen || entries.length < listing.length;
     paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));

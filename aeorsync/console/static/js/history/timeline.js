@@ -8,7 +8,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, dated, list, nameOf } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, list, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
 
 /**
@@ -131,7 +131,7 @@ function timelineRow(path, entry) {
         {
           class: damage ? "button primary" : "button",
           href: momentLink(path, at),
-          "aria-label": t`Restore to before this: ${describeChangeCounts(entry)}, ${dated(began)}`,
+          "aria-label": t`Restore to before this: ${describeChangeCounts(entry)}, ${formatAbsoluteTime(began)}`,
         },
         icon("undo"),
         t`Restore to before this`,
