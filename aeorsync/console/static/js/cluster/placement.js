@@ -6,7 +6,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, long, formatSize, formatCount } from "../parts/words.js";
+import { list, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").Work} Work */
 
@@ -58,7 +58,7 @@ function placementStatusCell(work, isReplaced) {
   }
   if (!moves.lacking) return [statusBadge("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
-  const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
+  const time = seconds > 1 ? t`, about ${formatDuration(seconds * 1000)} left` : "";
   const text = t`${formatCount(moves.lacking, "file")} (${formatSize(moves.lacking_bytes)}) to download${time}.`;
   return [statusBadge(moves.problem ? "bad" : "waiting", t`Downloading`), detailText(text), moves.problem && detailText(`${capitalize(moves.problem)}.`)];
 }

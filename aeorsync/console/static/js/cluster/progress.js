@@ -2,7 +2,7 @@
 import { progressBar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, long, nameOf, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, formatDuration, nameOf, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Progress} Progress */
 
@@ -22,7 +22,7 @@ export function progress(
     all ? t`${formatNumber(done)} of ${formatCount(all, "file")}` : formatCount(done, "file"),
     bytes ? t`${formatSize(bytesDone)} of ${formatSize(bytes)}` : bytesDone > 0 && formatSize(bytesDone),
     speed > 0 && `${formatSize(speed)}/s`,
-    left > MIN_ESTIMATE_MS && t`${long(left)} left`,
+    left > MIN_ESTIMATE_MS && t`${formatDuration(left)} left`,
   ].filter(Boolean);
   return h(
     "div",

@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, list, long, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, list, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
@@ -38,7 +38,7 @@ export function health(stats, tasks) {
       statistic(t`Files and folders`, formatNumber(counts.entries - counts.system_entries)),
       statistic(t`Snapshots`, formatNumber(counts.snapshots)),
       statistic(t`Memory`, formatSize(memory.resident_bytes)),
-      statistic(t`Uptime`, long(identity.uptime_ms)),
+      statistic(t`Uptime`, formatDuration(identity.uptime_ms)),
       statistic(t`Version`, identity.version),
     ),
   );

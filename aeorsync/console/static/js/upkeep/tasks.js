@@ -4,7 +4,7 @@ import { progressBar, relativeTime, statusBadge, table } from "../parts/bits.js"
 import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { long } from "../parts/words.js";
+import { formatDuration } from "../parts/words.js";
 import { jobName, outcome } from "./jobs.js";
 
 /** @typedef {import("../shapes.js").Task} Task */
@@ -37,7 +37,7 @@ function taskRow(task) {
   const stop = () => requestJson("DELETE", `/system/tasks/${task.id}`);
   const isRunning = task.status === "running";
   const detail = isRunning
-    ? [task.checkpoint, task.eta_ms && t`${long(task.eta_ms)} left`].filter(Boolean).join(", ")
+    ? [task.checkpoint, task.eta_ms && t`${formatDuration(task.eta_ms)} left`].filter(Boolean).join(", ")
     : (task.error ?? outcome(task.result));
   return [
     [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
