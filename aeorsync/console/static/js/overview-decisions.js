@@ -5,7 +5,7 @@ import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
-import { folderOf, list, nameOf } from "./parts/words.js";
+import { folderOf, formatList, nameOf } from "./parts/words.js";
 import { askAboutAbsence, missed } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
@@ -45,8 +45,8 @@ const absenceRow = (absence) =>
 function describeAuthors(versions) {
   const people = new Set(versions.map((version) => personOf(version) ?? nodeOf(version)));
   const nodes = new Set(versions.map(nodeOf));
-  if (people.size > 1) return t`modified by ${list([...people])}`;
-  return nodes.size > 1 ? t`modified on ${list([...nodes])}` : t`modified twice by ${[...people][0]}`;
+  if (people.size > 1) return t`modified by ${formatList([...people])}`;
+  return nodes.size > 1 ? t`modified on ${formatList([...nodes])}` : t`modified twice by ${[...people][0]}`;
 }
 
 /** @param {import("./shapes.js").Conflict} conflict */

@@ -1,6 +1,6 @@
 /** Converts sync filters between user input, the node's glob patterns and descriptions. */
 import { t } from "../parts/texts.js";
-import { formatDate, list } from "../parts/words.js";
+import { formatDate, formatList } from "../parts/words.js";
 
 export const EVERYTHING = t`Everything`;
 
@@ -54,8 +54,8 @@ const hasBalancedBrackets = (glob) =>
 
 /** Describes include and exclude patterns in one sentence. @param {string[]} includes @param {string[]} excludes */
 export function exchanged(includes, excludes) {
-  const what = includes.length ? t`Only ${list(includes.map(describeGlob))}` : EVERYTHING;
-  return `${what}${excludes.length ? t`, except ${list(excludes.map(describeGlob))}` : ""}.`;
+  const what = includes.length ? t`Only ${formatList(includes.map(describeGlob))}` : EVERYTHING;
+  return `${what}${excludes.length ? t`, except ${formatList(excludes.map(describeGlob))}` : ""}.`;
 }
 
 /**

@@ -6,7 +6,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, formatDuration, formatSize, formatCount } from "../parts/words.js";
+import { formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").Work} Work */
 
@@ -26,7 +26,7 @@ export function placement(signal) {
     const work = new Map(items.map((one) => [one.node_id, one]));
     const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
       h("strong", null, capitalize(nodeName(node, name))),
-      list(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
+      formatList(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
       placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
     replaceContent(container, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
@@ -41,7 +41,7 @@ export function placement(signal) {
 /** @param {Placement["items"][0]} rule @param {number} node */
 function describeStoredShare({ folders, nodes, partitions }, node) {
   const held = nodes.find((one) => one.node_id === node)?.copies ?? 0;
-  return t`${Math.round((100 * held) / partitions.length)}% of ${list(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
+  return t`${Math.round((100 * held) / partitions.length)}% of ${formatList(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
 }
 
 /** @param {Work | undefined} work @param {boolean} isReplaced */

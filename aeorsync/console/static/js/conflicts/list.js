@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, folderOf, list as listed, nameOf } from "../parts/words.js";
+import { formatNumber, folderOf, formatList as listed, nameOf } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { nodeOf, personOf } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";

@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
-import { list, nameOf, formatCount } from "../parts/words.js";
+import { formatList, nameOf, formatCount } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
 
@@ -90,7 +90,7 @@ export async function keep(conflict, version) {
 export async function keepBoth(conflict) {
   const { version, copies } = await postResolution(conflict, { keep_both: "" });
   const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
-  recordResolution(t`Kept ${visible(nameOf(conflict.path))} and saved ${list(names)} next to it.`, { [conflict.path]: version });
+  recordResolution(t`Kept ${visible(nameOf(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
 }
 
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */

@@ -8,7 +8,7 @@ import { emptyState } from "../parts/bits.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, nameOf, quoted, formatSize, formatCount } from "../parts/words.js";
+import { formatList, nameOf, quoted, formatSize, formatCount } from "../parts/words.js";
 
 const PAGE_SIZE = 10_000;
 
@@ -87,7 +87,7 @@ export const isSignAt = (path, snapshot) =>
   );
 
 /** Returns the note about skipped private folders for a restore message. @param {string[]} [roots] */
-export const stayed = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${list(roots)}.`}` : "");
+export const stayed = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${formatList(roots)}.`}` : "");
 
 /** @param {string} root */
 export const unsearched = (root) => t`${root} is private, so nodes cannot search it.`;

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, list, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatDate, folderOf, formatList, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -76,7 +76,7 @@ function historyHeading(path, { now, olds: previousVersions }) {
 
 /** Describes what happened to a version, and who did it. @param {Old} old @returns {Child[]} */
 export function fate({ end, written, until, by, snapshots }) {
-  const kept = snapshots.length > 0 && t`in ${list(snapshots.map((name) => `“${name}”`))}`;
+  const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
     end === "now" ? [relativeTime(written)] : [],

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, folderOf, list, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatNumber, folderOf, formatList, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -68,7 +68,7 @@ const toDateTimeInputValue = (at) => new Date(at - new Date(at).getTimezoneOffse
 /** Lists the names of the first few paths. @param {string[]} paths @param {number} total */
 function listFirstNames(paths, total) {
   const first = paths.slice(0, 5).map((one) => visible(nameOf(one)));
-  return list(total > first.length ? [...first, t`${formatNumber(total - first.length)} more`] : first);
+  return formatList(total > first.length ? [...first, t`${formatNumber(total - first.length)} more`] : first);
 }
 
 /** @param {string} path @param {number} at @param {RestoreResult} then */

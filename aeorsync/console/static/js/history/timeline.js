@@ -8,7 +8,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, formatAbsoluteTime, list, nameOf } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, formatList, nameOf } from "../parts/words.js";
 import { momentLink } from "./links.js";
 
 /**
@@ -121,7 +121,7 @@ function timelineRow(path, entry) {
       "div",
       { class: "grow" },
       h("strong", null, describeChangeCounts(entry), " ", !!damage && h("span", { class: "tag bad" }, t`Possible damage`)),
-      h("small", null, relativeTime(began), people.size > 0 && ` · ${list([...people])}`),
+      h("small", null, relativeTime(began), people.size > 0 && ` · ${formatList([...people])}`),
       h("small", { class: "clip" }, h("bdi", null, names)),
       !!damage && h("small", null, DAMAGE_DESCRIPTIONS[damage]),
     ),

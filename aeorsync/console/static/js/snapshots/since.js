@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
+import { formatDate, folderOf, formatList, nameOf, snapshotName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -68,7 +68,7 @@ function describeChangeCounts(changes) {
     const many = changes.filter((change) => change.change_type === type).length;
     return many ? `${many} ${label}` : [];
   });
-  return list(parts) || t`no changes`;
+  return formatList(parts) || t`no changes`;
 }
 
 /** @param {Snapshot} snapshot @param {Change[]} changes @param {boolean} hasMore */

@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, list, formatDuration, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
@@ -63,7 +63,7 @@ function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPee
     const damaged = t`${formatCount(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
     const shown = files.slice(0, MAX_NAMED_FILES).map(visible);
     const more = files.length > MAX_NAMED_FILES ? [t`${formatNumber(files.length - MAX_NAMED_FILES)} more`] : [];
-    const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";
+    const unreadable = files.length ? t`Unreadable: ${formatList([...shown, ...more])}.` : "";
     reasons.push({ text: [damaged, unreadable, verify].filter(Boolean).join(" ") });
   }
   const records = Number(check?.result?.damaged_nodes ?? 0);

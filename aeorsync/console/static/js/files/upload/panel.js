@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, list, nameOf, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, nameOf, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
@@ -148,7 +148,7 @@ function renderPanel() {
     ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, nameOf(path))),
   );
   unreadableWarning.hidden = !unreadablePaths.length;
-  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${list(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
+  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${formatList(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
   renderRows(batches, left);
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }
@@ -190,7 +190,7 @@ const describeProgress = (stored, all, isRunning) =>
 
 /** @param {number} stored */
 const describeResult = (stored) =>
-  list([
+  formatList([
     ...(stored || !unchangedCount ? [t`${formatCount(stored, "file")} uploaded`] : []),
     ...(unchangedCount ? [t`${formatCount(unchangedCount, "file")} already up to date`] : []),
   ]);

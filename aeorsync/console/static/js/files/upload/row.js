@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, list, nameOf, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, nameOf, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
@@ -55,7 +55,7 @@ export const remainder = (record, actions) =>
     h(
       "div",
       { class: "grow" },
-      h("strong", { dir: "auto" }, t`${list(record.names.map(visible))} did not finish uploading`),
+      h("strong", { dir: "auto" }, t`${formatList(record.names.map(visible))} did not finish uploading`),
       h(
         "small",
         null,
