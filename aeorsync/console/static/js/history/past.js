@@ -2,7 +2,7 @@
 import { personOf } from "../conflicts/names.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { t } from "../parts/texts.js";
-import { snapshotName } from "../parts/words.js";
+import { snapshotDisplayName } from "../parts/words.js";
 
 /**
  * @typedef {object} Old a version of a file
@@ -48,7 +48,7 @@ const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_ha
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   written: entry.updated_at ?? timestamp,
   by: [personOf(entry), entry.node_name].filter(Boolean).join(t` on `),
-  snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotName(entry.snapshot)],
+  snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
 /** @param {Kept} kept @returns {Old} */

@@ -6,14 +6,14 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { nameOf, snapshotName, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { nameOf, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 
 /** @param {Snapshot} snapshot */
 export async function restoreAll({ id, name, created_at: at }) {
   const text = t`All files on all nodes will be restored as they were ${formatTimeInSentence(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
-  if (!(await confirmDialog({ title: t`Restore “${snapshotName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
+  if (!(await confirmDialog({ title: t`Restore “${snapshotDisplayName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
   const done = (changed ? t`Restored ${formatCount(changed, "file")}.` : same) + stayed(skippedPrivate);

@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, formatList, nameOf, snapshotName } from "../parts/words.js";
+import { formatDate, folderOf, formatList, nameOf, snapshotDisplayName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -28,7 +28,7 @@ export async function showSince(main, idOrName, signal) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
     return replaceContent(main, emptyState("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
   }
-  const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
+  const [id, name] = [snapshot.id, snapshotDisplayName(snapshot.name)];
   const container = h("div");
   const summaryLine = h("span", null, t`Loading changes…`);
   replaceContent(
