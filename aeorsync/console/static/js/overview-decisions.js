@@ -5,7 +5,7 @@ import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
-import { folderOf, formatList, nameOf } from "./parts/words.js";
+import { folderOf, formatList, baseName } from "./parts/words.js";
 import { askAboutAbsence, missed } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
@@ -52,7 +52,7 @@ function describeAuthors(versions) {
 /** @param {import("./shapes.js").Conflict} conflict */
 function conflictRow({ path, versions }) {
   const href = `#/conflicts${encodePath(path)}`;
-  const label = t`Compare the versions of ${nameOf(path)}`;
+  const label = t`Compare the versions of ${baseName(path)}`;
   return h(
     "li",
     null,
@@ -60,7 +60,7 @@ function conflictRow({ path, versions }) {
     h(
       "a",
       { class: "grow", href },
-      h("strong", { class: "clip" }, visible(nameOf(path))),
+      h("strong", { class: "clip" }, visible(baseName(path))),
       h("small", { class: "clip" }, `${folderOf(path)} · ${describeAuthors(versions)}`),
     ),
     h("a", { class: "button", href, "data-key": path, "aria-label": label }, t`Compare`),

@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, nameOf, quoted } from "../parts/words.js";
+import { formatDate, baseName, quoted } from "../parts/words.js";
 import { who } from "../session.js";
 import { grantsOf, inWords } from "./rules.js";
 import { sight } from "./sight.js";
@@ -89,7 +89,7 @@ async function browserInstructions(headers) {
 
 /** @param {string} url @param {string} path */
 async function syncInstructions(url, path) {
-  const local = path === "/" ? "~/Files" : `~/${quoted(nameOf(path))}`;
+  const local = path === "/" ? "~/Files" : `~/${quoted(baseName(path))}`;
   return [
     copyableText(
       `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encodePath(path)}`)} --watch`,

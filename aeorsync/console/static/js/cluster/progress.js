@@ -2,7 +2,7 @@
 import { progressBar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, formatDuration, nameOf, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Progress} Progress */
 
@@ -35,7 +35,7 @@ export function progress(
         "p",
         { class: "grow" },
         h("small", null, details.join(" · ")),
-        path && h("small", { class: "clip", title: path }, nameOf(path)),
+        path && h("small", { class: "clip", title: path }, baseName(path)),
       ),
       action,
     ),

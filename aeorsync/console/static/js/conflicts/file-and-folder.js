@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { nameOf, formatSize, formatCount } from "../parts/words.js";
+import { baseName, formatSize, formatCount } from "../parts/words.js";
 import { keepBoth } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict */
@@ -37,7 +37,7 @@ export async function fileAndFolder(conflict, signal) {
         "section",
         { class: "version left", "aria-label": t`The file` },
         h("div", null, h("h3", null, t`The file`), h("p", { class: "soft" }, formatSize(file?.size))),
-        h("a", { class: "button", href: file?.href, download: nameOf(path) }, icon("download"), t`Download`),
+        h("a", { class: "button", href: file?.href, download: baseName(path) }, icon("download"), t`Download`),
       ),
       h(
         "section",

@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, folderOf, formatList as listed, nameOf } from "../parts/words.js";
+import { formatNumber, folderOf, formatList as listed, baseName } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { nodeOf, personOf } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";
@@ -152,7 +152,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
     type: "checkbox",
     checked: isSelected,
     disabled: !choose,
-    "aria-label": t`Select ${visible(nameOf(path))}`,
+    "aria-label": t`Select ${visible(baseName(path))}`,
     "data-key": `box ${path}`,
     onchange: () => choose?.(path, box.checked),
   });
@@ -164,7 +164,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
     h(
       "a",
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
-      h("strong", { class: "clip" }, visible(nameOf(path))),
+      h("strong", { class: "clip" }, visible(baseName(path))),
       h("small", { class: "clip" }, visible(folderOf(path))),
       h("small", { class: "clip" }, relativeTime(at), " · ", listed(people)),
     ),

@@ -2,7 +2,7 @@
 import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { nameOf } from "../parts/words.js";
+import { baseName } from "../parts/words.js";
 import { begun } from "./names.js";
 
 /** @typedef {{name: string, version: import("../shapes.js").Version}} Side */
@@ -14,7 +14,7 @@ let isOverlayMode = false;
 export function pictures(path, sides) {
   const figures = sides.map(({ name, version }, side) => {
     const dimensions = h("small", null, "");
-    const image = h("img", { src: version.href, alt: `${nameOf(path)}, ${name}`, decoding: "async" });
+    const image = h("img", { src: version.href, alt: `${baseName(path)}, ${name}`, decoding: "async" });
     image.onload = () => (dimensions.textContent = `${image.naturalWidth} × ${image.naturalHeight}`);
     const caption = h("figcaption", null, begun(name), " ", dimensions);
     return h("figure", { class: side ? "right" : "left" }, withPixelLimit(image), caption);

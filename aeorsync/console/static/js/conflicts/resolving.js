@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
-import { formatList, nameOf, formatCount } from "../parts/words.js";
+import { formatList, baseName, formatCount } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
 
@@ -46,7 +46,7 @@ export async function undo(resolution) {
   }
   decisions.splice(decisions.indexOf(resolution), 1);
   writeSessionValue("decisions", decisions);
-  showNotice(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
+  showNotice(paths.length === 1 ? t`${visible(baseName(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */
@@ -74,10 +74,10 @@ export async function keep(conflict, version) {
   const name = namesOf(versions)[versions.indexOf(version)];
   recordResolution(
     version.deleted
-      ? t`Deleted ${visible(nameOf(path))}.`
+      ? t`Deleted ${visible(baseName(path))}.`
       : isProper(name) || name === nodeOf(version)
-        ? t`Kept ${name}'s version of ${visible(nameOf(path))}.`
-        : t`Kept ${name} of ${visible(nameOf(path))}.`,
+        ? t`Kept ${name}'s version of ${visible(baseName(path))}.`
+        : t`Kept ${name} of ${visible(baseName(path))}.`,
     { [path]: done },
   );
 }
@@ -89,8 +89,8 @@ export async function keep(conflict, version) {
  */
 export async function keepBoth(conflict) {
   const { version, copies } = await postResolution(conflict, { keep_both: "" });
-  const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
-  recordResolution(t`Kept ${visible(nameOf(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
+  const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(baseName(copy.path))}”`);
+  recordResolution(t`Kept ${visible(baseName(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
 }
 
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
@@ -101,7 +101,7 @@ export async function combine({ path, etag, versions }, bytes) {
   const stored = await response.json();
   const now = (await sendRequest("HEAD", fileUrl(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  recordResolution(t`Merged both versions of ${visible(nameOf(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  recordResolution(t`Merged both versions of ${visible(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */

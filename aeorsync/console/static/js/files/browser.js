@@ -4,7 +4,7 @@ import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { folderOf, nameOf } from "../parts/words.js";
+import { folderOf, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { who } from "../session.js";
 import { copyLink, download, may, moveAway, remove, rename, restoreFrom } from "./actions.js";
@@ -122,7 +122,7 @@ export function browse(bar, container, current, signal) {
     replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
-    const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
+    const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: baseName(path) }));
     if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
@@ -223,7 +223,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
     who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
-    h("a", { class: "button", href: link(folderOf(path)) }, t`Up to ${nameOf(folderOf(path)) || t`All files`}`),
+    h("a", { class: "button", href: link(folderOf(path)) }, t`Up to ${baseName(folderOf(path)) || t`All files`}`),
     !snapshot && h("button", { onclick: withBusyButton(() => showDeleted(path)) }, t`Trash`),
   );
 

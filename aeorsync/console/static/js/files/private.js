@@ -8,7 +8,7 @@ import { emptyState } from "../parts/bits.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatList, nameOf, quoted, formatSize, formatCount } from "../parts/words.js";
+import { formatList, baseName, quoted, formatSize, formatCount } from "../parts/words.js";
 
 const PAGE_SIZE = 10_000;
 
@@ -72,7 +72,7 @@ export async function withHalves(entries, snapshot) {
   for (const entry of entries) {
     const root = roots.get(contentPath(entry));
     if (root && contentPath(entry) !== storeOf(root)) throw refusal(root);
-    const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: nameOf(path), entry_type: type });
+    const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: baseName(path), entry_type: type });
     const hasMarker = root && (isSign(entry) || (await isSignAt(root, snapshot)));
     groups.set(root ? storeOf(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(storeOf(root), 3)] : [entry]);
   }
@@ -98,7 +98,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
  * @param {string} root @param {string | null} snapshot @param {AbortSignal} signal
  */
 export function privateFolder(root, snapshot, signal) {
-  const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
+  const command = `aeorsync sync ${quoted(`./${baseName(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>

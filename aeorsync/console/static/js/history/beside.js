@@ -7,7 +7,7 @@ import { preview } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
-import { formatDate, nameOf } from "../parts/words.js";
+import { formatDate, baseName } from "../parts/words.js";
 
 /** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
 
@@ -22,7 +22,7 @@ export const hrefOf = (path, { version, end }) => fileUrl(path, end === "now" ? 
 export async function beside(path, old, now, signal) {
   const one = await toConflictVersion(path, old, signal);
   if (!now) {
-    const [name, type] = [nameOf(path), one.content_type ?? ""];
+    const [name, type] = [baseName(path), one.content_type ?? ""];
     return [h("div", { class: "preview" }, await preview({ url: one.href ?? "", name, type, size: old.size }, signal))];
   }
   if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];

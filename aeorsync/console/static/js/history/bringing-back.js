@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { nameOf, formatTimeInSentence } from "../parts/words.js";
+import { baseName, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { pastOf } from "./past.js";
 
@@ -35,7 +35,7 @@ async function fetchCurrentVersion(path) {
 export async function takeBack({ path, version, before, hasResolved }) {
   const now = await fetchCurrentVersion(path);
   if (now?.version !== version)
-    throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
+    throw new Error(t`${baseName(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await requestJson("POST", `/sync/conflicts${encodePath(path)}`, { json: { undo: version } });
   else if (before) await postRestore(path, before);
   else await requestJson("DELETE", fileUrl(path), { headers: { "If-Match": now.etag } });
@@ -55,10 +55,10 @@ export async function bringBack(path, old) {
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
     Promise.reject(who().is_root ? error : forbidden(error)),
   );
-  if (!changed) return showNotice(t`${nameOf(path)} already matches that version.`);
+  if (!changed) return showNotice(t`${baseName(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await fetchCurrentVersion(path);
-  const text = t`Restored ${nameOf(path)} as it was ${formatTimeInSentence(old.written)}.`;
+  const text = t`Restored ${baseName(path)} as it was ${formatTimeInSentence(old.written)}.`;
   if (!done || before === undefined) return showNotice(text);
   offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
@@ -66,5 +66,5 @@ export async function bringBack(path, old) {
 /** @param {Change} change */
 export async function undoVersionRestore(change) {
   await takeBack(change);
-  showNotice(change.before ? t`Reverted ${nameOf(change.path)}.` : t`Deleted ${nameOf(change.path)} again.`);
+  showNotice(change.before ? t`Reverted ${baseName(change.path)}.` : t`Deleted ${baseName(change.path)} again.`);
 }

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, formatList, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatDate, folderOf, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -68,8 +68,8 @@ function historyHeading(path, { now, olds: previousVersions }) {
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? formatCount(previousVersions.length, "previous version") : t`No previous versions`;
   return pageHeading(
-    visible(nameOf(path)),
-    [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],
+    visible(baseName(path)),
+    [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(baseName(path))}` }, icon("file"), t`Open`)],
     h("span", null, h("a", { href: container }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
   );
 }
@@ -141,7 +141,7 @@ async function comparisonView(path, shown, now, signal) {
         "div",
         null,
         h("h2", null, heading),
-        h("p", { class: "soft to-list" }, h("bdi", null, visible(nameOf(path)))),
+        h("p", { class: "soft to-list" }, h("bdi", null, visible(baseName(path)))),
       ),
     ),
     h(
@@ -167,7 +167,7 @@ function versionCard(path, fileVersion, side) {
       h(
         "a",
         {
-          ...{ class: "button quiet only-icon", href: hrefOf(path, fileVersion), download: nameOf(path), title: t`Download` },
+          ...{ class: "button quiet only-icon", href: hrefOf(path, fileVersion), download: baseName(path), title: t`Download` },
           "aria-label": t`Download: ${title}`,
         },
         icon("download"),

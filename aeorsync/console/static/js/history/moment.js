@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, folderOf, formatList, nameOf, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatNumber, folderOf, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -32,7 +32,7 @@ const postRestore = (path, json) =>
 /** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */
 export async function showMoment(main, path, requestedTime, signal) {
   const at = requestedTime || Date.now() - DAY_MS;
-  const name = path === "/" ? t`All files` : visible(nameOf(path));
+  const name = path === "/" ? t`All files` : visible(baseName(path));
   const container = h("div");
   const when = h("input", { type: "datetime-local", required: true, value: toDateTimeInputValue(at), max: toDateTimeInputValue(Date.now()) });
   const choose = (/** @type {SubmitEvent} */ event) => {
@@ -67,7 +67,7 @@ const toDateTimeInputValue = (at) => new Date(at - new Date(at).getTimezoneOffse
 
 /** Lists the names of the first few paths. @param {string[]} paths @param {number} total */
 function listFirstNames(paths, total) {
-  const first = paths.slice(0, 5).map((one) => visible(nameOf(one)));
+  const first = paths.slice(0, 5).map((one) => visible(baseName(one)));
   return formatList(total > first.length ? [...first, t`${formatNumber(total - first.length)} more`] : first);
 }
 
@@ -107,7 +107,7 @@ const changeRow = ({ path, change, version, size: bytes, was_at: previousPath })
     h(
       "a",
       { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
-      h("strong", { class: "clip", dir: "auto" }, visible(nameOf(path))),
+      h("strong", { class: "clip", dir: "auto" }, visible(baseName(path))),
       h("small", { class: "clip" }, h("bdi", null, folderOf(path)), version && ` · ${formatSize(bytes)}`),
     ),
     h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, CHANGE_LABELS[change]),
@@ -119,7 +119,7 @@ async function restoreToTime(path, at) {
   const complete =
     path === "/"
       ? t`Restored all files as they were ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`
-      : t`Restored ${nameOf(path)} as it was ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`;
+      : t`Restored ${baseName(path)} as it was ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`;
   const partial = t`Partially restored: ${formatCount(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
   if (before && changed) offerUndo(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
@@ -136,5 +136,5 @@ export async function undoRestoreToTime(path, before) {
   }
   const { stays: unrestoredCount, unknown } = await postRestore(path, { at: before });
   if (unrestoredCount) throw new Error(t`Partially undone. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`);
-  showNotice(t`${nameOf(path) || t`All files`}: the restore was undone.`);
+  showNotice(t`${baseName(path) || t`All files`}: the restore was undone.`);
 }

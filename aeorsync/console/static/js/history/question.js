@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, nameOf, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, folderOf, baseName, formatSize, formatCount } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -113,7 +113,7 @@ async function resultRow(entry, day, signal) {
       h(
         "a",
         { href: isFolder ? momentLink(path, at) : historyLink(path) },
-        h("strong", { class: "clip", dir: "auto" }, visible(nameOf(path))),
+        h("strong", { class: "clip", dir: "auto" }, visible(baseName(path))),
       ),
       h(
         "small",
@@ -150,7 +150,7 @@ async function versionsNearDay(entry, day, signal) {
 
 /** @param {string} path @param {Old} old @param {boolean} canWrite */
 function versionRow(path, old, canWrite) {
-  const versionLabel = `${nameOf(path)}, ${formatDate(old.written)}`;
+  const versionLabel = `${baseName(path)}, ${formatDate(old.written)}`;
   return h(
     "li",
     null,

@@ -8,7 +8,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, formatAbsoluteTime, formatList, nameOf } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/words.js";
 import { momentLink } from "./links.js";
 
 /**
@@ -43,7 +43,7 @@ export async function showTimeline(main, path, signal) {
   replaceContent(
     main,
     pageHeading(
-      path === "/" ? t`History of all files` : t`History of ${visible(nameOf(path))}`,
+      path === "/" ? t`History of all files` : t`History of ${visible(baseName(path))}`,
       [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
       t`Restoring undoes a change and all later changes. You will see a preview first.`,
     ),
@@ -113,7 +113,7 @@ function timelineRow(path, entry) {
   const { began_at: began, restore_at: at, authors, damage, examples } = entry;
   const people = new Set(authors.map((author) => personOf({ author }) ?? t`a deleted key`));
   const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
-  const names = examples.map((one) => visible(nameOf(one))).join(", ") + (isMore ? ", …" : "");
+  const names = examples.map((one) => visible(baseName(one))).join(", ") + (isMore ? ", …" : "");
   return h(
     "li",
     null,

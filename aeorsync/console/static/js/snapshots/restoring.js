@@ -6,7 +6,7 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { nameOf, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 
@@ -23,7 +23,7 @@ export async function restoreAll({ id, name, created_at: at }) {
 /** @param {Snapshot} snapshot @param {string} path */
 export async function restorePath({ id }, path) {
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { id } });
-  const restoredText = changed > 1 ? t`Restored ${nameOf(path)} (${formatCount(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
+  const restoredText = changed > 1 ? t`Restored ${baseName(path)} (${formatCount(changed, "file")}).` : t`Restored ${baseName(path)}.`;
   const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(skippedPrivate);
   offerUndo(done, id, [[path, before]], skippedPrivate);
 }
@@ -63,5 +63,5 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
       : requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { snapshot: name } }),
   );
   if (done.length > 1) showNotice(t`Reverted ${formatCount(done.length, "item")}.`);
-  else for (const [path] of done) showNotice(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);
+  else for (const [path] of done) showNotice(path === "/" ? t`The restore was undone.` : t`Reverted ${baseName(path)}.`);
 }

@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, formatList, nameOf, snapshotDisplayName } from "../parts/words.js";
+import { formatDate, folderOf, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -110,14 +110,14 @@ const restoreButton = (snapshot, path, label) =>
     {
       class: "quiet strong",
       onclick: withBusyButton(() => restorePath(snapshot, path)),
-      "aria-label": `${label}: ${nameOf(path)}`,
+      "aria-label": `${label}: ${baseName(path)}`,
     },
     label,
   );
 
 /** @param {Snapshot} snapshot @param {Change} change */
 function changeRow(snapshot, { path, entry_type, content_type, change_type: type }) {
-  const name = nameOf(path);
+  const name = baseName(path);
   const folder = `#/files${encodePath(folderOf(path))}`;
   const href = type === "deleted" ? `${folder}?at=${snapshot.id}` : `${folder}?show=${encodeURIComponent(name)}`;
   return h(

@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/bits.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, formatList, nameOf, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
@@ -145,10 +145,10 @@ function renderPanel() {
   conflictWarning.hidden = !conflictPaths.length;
   conflictWarning.replaceChildren(
     t`Someone else wrote to the same path during the upload. Both versions are kept: `,
-    ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, nameOf(path))),
+    ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, baseName(path))),
   );
   unreadableWarning.hidden = !unreadablePaths.length;
-  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${formatList(unreadablePaths.slice(0, 3).map((path) => visible(nameOf(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
+  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${formatList(unreadablePaths.slice(0, 3).map((path) => visible(baseName(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
   renderRows(batches, left);
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }

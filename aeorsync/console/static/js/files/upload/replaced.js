@@ -4,7 +4,7 @@ import { pastOf } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { offerUndo } from "../../parts/undo.js";
-import { nameOf, formatCount } from "../../parts/words.js";
+import { baseName, formatCount } from "../../parts/words.js";
 import { each } from "../each.js";
 
 /** @typedef {{path: string, version: string, hash: string}} Replaced `version`: what was written; `hash`: of what was there */
@@ -25,7 +25,7 @@ export async function offerUndo(replaced) {
 }
 
 /** @param {{path: string}[]} files */
-const describeFiles = (files) => (files.length === 1 ? nameOf(files[0].path) : formatCount(files.length, "file"));
+const describeFiles = (files) => (files.length === 1 ? baseName(files[0].path) : formatCount(files.length, "file"));
 
 /** @param {import("../../history/bringing-back.js").Change[]} changes */
 export async function restoreReplacedFiles(changes) {

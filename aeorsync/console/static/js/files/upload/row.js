@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
-import { formatNumber, formatList, nameOf, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
@@ -21,7 +21,7 @@ export const button = (iconName, label, onclick) =>
 export function parcelRow(batch, actions) {
   const { files, folders, state, size: all } = batch;
   const more = files.length + folders.length - 1;
-  const first = visible(nameOf(files[0]?.path ?? folders[0]));
+  const first = visible(baseName(files[0]?.path ?? folders[0]));
   const name = more ? t`${first} and ${formatNumber(more)} more` : first;
   const progress = state === "goes" ? progressBar(t`Upload of ${name}`, null) : null;
   const line = h("small", { class: state === "failed" ? "refused" : "clip" });
@@ -59,7 +59,7 @@ export const remainder = (record, actions) =>
       h(
         "small",
         null,
-        t`${formatCount(record.left, "file")} (${formatSize(record.bytes)}) not yet uploaded to ${nameOf(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
+        t`${formatCount(record.left, "file")} (${formatSize(record.bytes)}) not yet uploaded to ${baseName(record.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
       ),
       h(
         "div",
