@@ -5,7 +5,7 @@ import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
-import { folderOf, formatList, baseName } from "./parts/words.js";
+import { parentPath, formatList, baseName } from "./parts/words.js";
 import { askAboutAbsence, missed } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
@@ -61,7 +61,7 @@ function conflictRow({ path, versions }) {
       "a",
       { class: "grow", href },
       h("strong", { class: "clip" }, visible(baseName(path))),
-      h("small", { class: "clip" }, `${folderOf(path)} · ${describeAuthors(versions)}`),
+      h("small", { class: "clip" }, `${parentPath(path)} · ${describeAuthors(versions)}`),
     ),
     h("a", { class: "button", href, "data-key": path, "aria-label": label }, t`Compare`),
   );

@@ -4,7 +4,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { folderOf, baseName, formatCount } from "../parts/words.js";
+import { parentPath, baseName, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
@@ -22,7 +22,7 @@ export async function sight(headers, permissionsText) {
       h(
         "ul",
         { class: "lines folders" },
-        folder !== "/" && h("li", null, folderButton(folderOf(folder), "back", t`Up from ${baseName(folder)}`)),
+        folder !== "/" && h("li", null, folderButton(parentPath(folder), "back", t`Up from ${baseName(folder)}`)),
         items.map((entry) => row(entry)),
         !items.length && h("li", { class: "soft" }, t`No files`),
         total > MAX_ENTRIES && h("li", { class: "soft" }, t`And ${formatCount(total - MAX_ENTRIES, "other item")}`),

@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatNumber, folderOf, formatList as listed, baseName } from "../parts/words.js";
+import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { nodeOf, personOf } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";
@@ -138,9 +138,9 @@ const isInFolder = (path, folder) => !folder || folder === "/" || path.startsWit
 function countConflictsByFolder(items, selected) {
   /** @type {Map<string, number>} */
   const sizes = new Map(selected ? [[selected, 0]] : []);
-  const own = new Set(items.map(({ path }) => folderOf(path)));
+  const own = new Set(items.map(({ path }) => parentPath(path)));
   for (const { path } of items)
-    for (let folder = folderOf(path); folder !== "/"; folder = folderOf(folder))
+    for (let folder = parentPath(path); folder !== "/"; folder = parentPath(folder))
       sizes.set(folder, (sizes.get(folder) ?? 0) + 1);
   const isListed = (/** @type {[string, number]} */ [folder, size]) => own.has(folder) || folder === selected || size > 1;
   return [...sizes].filter(isListed).sort(([one], [other]) => (one < other ? -1 : 1));
@@ -165,7 +165,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
       "a",
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
       h("strong", { class: "clip" }, visible(baseName(path))),
-      h("small", { class: "clip" }, visible(folderOf(path))),
+      h("small", { class: "clip" }, visible(parentPath(path))),
       h("small", { class: "clip" }, relativeTime(at), " · ", listed(people)),
     ),
     icon("next"),

@@ -4,7 +4,7 @@ import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { folderOf, baseName } from "../parts/words.js";
+import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { who } from "../session.js";
 import { copyLink, download, may, moveAway, remove, rename, restoreFrom } from "./actions.js";
@@ -95,7 +95,7 @@ export function browse(bar, container, current, signal) {
       const keyActions = /** @type {Record<string, () => unknown>} */ ({
         Enter: () => open(entry),
         " ": () => selection.pick(entry, event.shiftKey),
-        Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(folderOf(path)))),
+        Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
         F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
         Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(showError), clear()),
@@ -122,7 +122,7 @@ export function browse(bar, container, current, signal) {
     replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
-    const redirectToMarker = () => !signal.aborted && location.replace(link(folderOf(path), { show: baseName(path) }));
+    const redirectToMarker = () => !signal.aborted && location.replace(link(parentPath(path), { show: baseName(path) }));
     if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
@@ -223,7 +223,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
     who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
-    h("a", { class: "button", href: link(folderOf(path)) }, t`Up to ${baseName(folderOf(path)) || t`All files`}`),
+    h("a", { class: "button", href: link(parentPath(path)) }, t`Up to ${baseName(parentPath(path)) || t`All files`}`),
     !snapshot && h("button", { onclick: withBusyButton(() => showDeleted(path)) }, t`Trash`),
   );
 
@@ -249,7 +249,7 @@ const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingCon
 function entryMenuItems(entry, snapshot, open, link) {
   const isFolder = entry.entry_type === 3;
   const isPlain = !snapshot && !isSign(entry);
-  const details = () => (location.hash = link(folderOf(entry.path), { show: entry.name }));
+  const details = () => (location.hash = link(parentPath(entry.path), { show: entry.name }));
   /** @type {(MenuItem | false)[]} */
   const menuItems = [
     { label: t`Open`, icon: "next", action: open },

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
@@ -64,7 +64,7 @@ export async function showFile(main, path, selected, signal) {
 
 /** @param {string} path @param {import("./past.js").Past} past */
 function historyHeading(path, { now, olds: previousVersions }) {
-  const folder = folderOf(path);
+  const folder = parentPath(path);
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? formatCount(previousVersions.length, "previous version") : t`No previous versions`;
   return pageHeading(

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, folderOf, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { who } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
@@ -85,7 +85,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
   const same = skippedPrivate.length ? "" : t`All files with a version from that time already match it.`;
   if (!changed) return [warningElement, emptyState("check", t`Nothing to restore`, same)];
   // Omit a folder if a change inside it is listed.
-  const folders = new Set(changes.map((change) => folderOf(change.path)));
+  const folders = new Set(changes.map((change) => parentPath(change.path)));
   const rows = changes.filter((change) => !folders.has(change.path)).map(changeRow);
   const act = withBusyButton(() => restoreToTime(path, at));
   return [
@@ -108,7 +108,7 @@ const changeRow = ({ path, change, version, size: bytes, was_at: previousPath })
       "a",
       { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
       h("strong", { class: "clip", dir: "auto" }, visible(baseName(path))),
-      h("small", { class: "clip" }, h("bdi", null, folderOf(path)), version && ` · ${formatSize(bytes)}`),
+      h("small", { class: "clip" }, h("bdi", null, parentPath(path)), version && ` · ${formatSize(bytes)}`),
     ),
     h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, CHANGE_LABELS[change]),
   );

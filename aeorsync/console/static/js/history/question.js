@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, baseName, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
@@ -118,7 +118,7 @@ async function resultRow(entry, day, signal) {
       h(
         "small",
         { class: "clip" },
-        h("bdi", null, folderOf(path) === "/" ? t`All files` : folderOf(path)),
+        h("bdi", null, parentPath(path) === "/" ? t`All files` : parentPath(path)),
         end < Infinity && [t` · deleted `, relativeTime(end)],
       ),
       content,

@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, folderOf, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
+import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
@@ -52,7 +52,7 @@ export async function showSince(main, idOrName, signal) {
     /** @type {{items: Change[], next: string | null}} */
     const { items: all, next } = await getJson(`/versions/snapshots/${id}/changes?limit=${MAX_CHANGES}`, signal);
     // Omit a folder if a change inside it is listed.
-    const folders = new Set(all.map(({ path }) => folderOf(path)));
+    const folders = new Set(all.map(({ path }) => parentPath(path)));
     const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
     summaryLine.textContent = (next ? t`at least ` : "") + describeChangeCounts(changes);
     replaceContent(container, changesView(snapshot, changes, !!next));
@@ -88,7 +88,7 @@ function changesView(snapshot, changes, hasMore) {
 function changesSection(snapshot, title, changes, isRestorable) {
   let last = "/";
   const rows = changes.flatMap((change) => {
-    const folder = folderOf(change.path);
+    const folder = parentPath(change.path);
     const head =
       folder !== last &&
       h(
@@ -118,7 +118,7 @@ const restoreButton = (snapshot, path, label) =>
 /** @param {Snapshot} snapshot @param {Change} change */
 function changeRow(snapshot, { path, entry_type, content_type, change_type: type }) {
   const name = baseName(path);
-  const folder = `#/files${encodePath(folderOf(path))}`;
+  const folder = `#/files${encodePath(parentPath(path))}`;
   const href = type === "deleted" ? `${folder}?at=${snapshot.id}` : `${folder}?show=${encodeURIComponent(name)}`;
   return h(
     "li",
