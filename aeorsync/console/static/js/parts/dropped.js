@@ -1,5 +1,5 @@
 /** Reads files and folders dropped on the page. */
-import { join } from "./words.js";
+import { joinPath } from "./words.js";
 
 /**
  * @typedef {{file: File, path: string}} LocalFile
@@ -23,7 +23,7 @@ export async function readDroppedItems(event, folder, onProgress) {
   const found = { files: [], folders: [], unreadable: [] };
   for (const { entry, file } of sources) {
     if (entry) await collectEntry(entry, folder, found, onProgress);
-    else if (file) found.files.push({ file, path: join(folder, file.name) });
+    else if (file) found.files.push({ file, path: joinPath(folder, file.name) });
   }
   return found;
 }
@@ -34,7 +34,7 @@ export async function readDroppedItems(event, folder, onProgress) {
  * @param {FileSystemEntry} entry @param {string} folder @param {DroppedItems} found @param {(found: number) => unknown} onProgress
  */
 async function collectEntry(entry, folder, found, onProgress) {
-  const path = join(folder, entry.name);
+  const path = joinPath(folder, entry.name);
   try {
     await readEntry(entry, path, found, onProgress);
   } catch {
