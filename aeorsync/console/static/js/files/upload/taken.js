@@ -3,7 +3,7 @@ import { requestJson } from "../../parts/api.js";
 import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
-import { formatDate, parentPath, joinPath, baseName, noted, formatSize, formatCount } from "../../parts/words.js";
+import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { isSign, refusal } from "../private.js";
 
@@ -69,7 +69,7 @@ async function fetchExistingFiles(paths) {
  */
 async function findUnusedPath(path, uploadPaths) {
   for (let first = 2; ; first += 50) {
-    const names = Array.from({ length: 50 }, (_, n) => joinPath(parentPath(path), noted(baseName(path), first + n)));
+    const names = Array.from({ length: 50 }, (_, n) => joinPath(parentPath(path), numberedName(baseName(path), first + n)));
     const existing = await fetchExistingFiles(names);
     const found = names.find((other) => !existing.has(other) && !uploadPaths.has(other));
     if (found) return found;
