@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatDate, baseName, quoted } from "../parts/words.js";
+import { formatDate, baseName, shellQuote } from "../parts/words.js";
 import { who } from "../session.js";
 import { grantsOf, inWords } from "./rules.js";
 import { sight } from "./sight.js";
@@ -89,10 +89,10 @@ async function browserInstructions(headers) {
 
 /** @param {string} url @param {string} path */
 async function syncInstructions(url, path) {
-  const local = path === "/" ? "~/Files" : `~/${quoted(baseName(path))}`;
+  const local = path === "/" ? "~/Files" : `~/${shellQuote(baseName(path))}`;
   return [
     copyableText(
-      `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encodePath(path)}`)} --watch`,
+      `aeorsync login ${shellQuote(url)}\naeorsync sync ${local} ${shellQuote(`${url}${encodePath(path)}`)} --watch`,
       t`Sync commands`,
     ),
     h("p", { class: "soft" }, t`The first command prompts for the key. The second keeps the folder in sync with the server.`),
@@ -104,7 +104,7 @@ async function syncInstructions(url, path) {
 async function apiInstructions(url, path, key) {
   const listing = `${url}/files${path === "/" ? "" : encodePath(path)}/`;
   return [
-    copyableText(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
+    copyableText(`curl -H "Authorization: Bearer ${key}" ${shellQuote(listing)}`, t`Example request`),
     h("p", { class: "soft" }, t`This request lists the files. Any HTTP client can use the key in the same way.`),
   ];
 }

@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
-import { quoted } from "../parts/words.js";
+import { shellQuote } from "../parts/words.js";
 import { who } from "../session.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */
@@ -15,7 +15,7 @@ const CLIENT_INSTRUCTIONS = [
   ["Mac", (url) => [url, t`In Finder, choose Go > Connect to Server and paste this address.`]],
   ["Windows", (url) => [`net use * ${url} /user:me *`, windowsInstructions(url)]],
   ["Linux", (url) => [url.replace("http", "dav"), t`In Files, open Other Locations. In Dolphin, replace dav with webdav.`]],
-  ["rclone", (url) => [`rclone config create node webdav url=${quoted(url)} vendor=owncloud user=me`, t`Then run: rclone config password node pass KEY`]],
+  ["rclone", (url) => [`rclone config create node webdav url=${shellQuote(url)} vendor=owncloud user=me`, t`Then run: rclone config password node pass KEY`]],
   [t`Other app`, (url) => [url, t`Select WebDAV in the app's settings and enter this address.`]],
 ];
 

@@ -8,7 +8,7 @@ import { emptyState } from "../parts/bits.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { formatList, baseName, quoted, formatSize, formatCount } from "../parts/words.js";
+import { formatList, baseName, shellQuote, formatSize, formatCount } from "../parts/words.js";
 
 const PAGE_SIZE = 10_000;
 
@@ -98,7 +98,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
  * @param {string} root @param {string | null} snapshot @param {AbortSignal} signal
  */
 export function privateFolder(root, snapshot, signal) {
-  const command = `aeorsync sync ${quoted(`./${baseName(root)}`)} ${quoted(location.origin + encodePath(root))} --private`;
+  const command = `aeorsync sync ${shellQuote(`./${baseName(root)}`)} ${shellQuote(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
@@ -136,5 +136,5 @@ export const privateConflict = (root) =>
     "lock",
     t`In a private folder`,
     t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,
-    copyableText(`aeorsync conflicts list ${quoted(location.origin + encodePath(root))}`, t`Command to run`),
+    copyableText(`aeorsync conflicts list ${shellQuote(location.origin + encodePath(root))}`, t`Command to run`),
   );
