@@ -16,7 +16,7 @@ const MAX_SHOWN_CONFLICTS = 4;
  * @param {import("./shapes.js").Absence | null | undefined} absence
  * @param {import("./parts/waiting.js").UnresolvedConflicts | null} unresolved
  */
-export function decisions(absence, unresolved) {
+export function pendingDecisionsSection(absence, unresolved) {
   const conflicts = unresolved?.items ?? [];
   if (!absence && !conflicts.length) return null;
   const hasMore = unresolved && (conflicts.length > MAX_SHOWN_CONFLICTS || unresolved.more);
