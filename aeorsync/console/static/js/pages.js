@@ -2,8 +2,8 @@
  * The pages by name, in navigation order. A page is a module with a `show` function, which renders into `main` and
  * stops all work when `signal` aborts.
  *
- * @typedef {{path: string, query: URLSearchParams}} Place
- * @typedef {{title: string, show: (main: HTMLElement, place: Place, signal: AbortSignal) => unknown}} PageModule
+ * @typedef {{path: string, query: URLSearchParams}} PageLocation
+ * @typedef {{title: string, show: (main: HTMLElement, place: PageLocation, signal: AbortSignal) => unknown}} PageModule
  * @typedef {object} Page
  * @property {string} name
  * @property {import("./parts/icons.js").IconName} icon

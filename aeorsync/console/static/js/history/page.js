@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 
 export const title = t`History`;
 
-/** @param {HTMLElement} main @param {import("../main.js").Place} place @param {AbortSignal} signal */
+/** @param {HTMLElement} main @param {import("../main.js").PageLocation} place @param {AbortSignal} signal */
 export function show(main, { path, query }, signal) {
   const at = query.get("at");
   if (at !== null) return showMoment(main, path, Number(at), signal);
