@@ -25,4 +25,4 @@ export const PAGES = {
 };
 
 /** Returns the pages available to a user. @param {boolean} isRoot */
-export const pagesFor = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.requiresRoot);
+export const availablePages = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.requiresRoot);
