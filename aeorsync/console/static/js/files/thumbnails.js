@@ -4,7 +4,7 @@
  */
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
-import { THUMBNAILS } from "../session.js";
+import { THUMBNAIL_DATABASE } from "../session.js";
 import { may } from "./actions.js";
 import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 
@@ -115,13 +115,13 @@ let databasePromise;
 async function queryThumbnailCache(makeRequest) {
   try {
     if (!databasePromise) {
-      const request = indexedDB.open(THUMBNAILS);
-      request.onupgradeneeded = () => request.result.createObjectStore(THUMBNAILS);
+      const request = indexedDB.open(THUMBNAIL_DATABASE);
+      request.onupgradeneeded = () => request.result.createObjectStore(THUMBNAIL_DATABASE);
       databasePromise = awaitDatabaseRequest(request);
     }
     const database = await databasePromise;
     database.onversionchange = () => database.close(); // the user signed out in another window
-    return await awaitDatabaseRequest(makeRequest(database.transaction(THUMBNAILS, "readwrite").objectStore(THUMBNAILS)));
+    return await awaitDatabaseRequest(makeRequest(database.transaction(THUMBNAIL_DATABASE, "readwrite").objectStore(THUMBNAIL_DATABASE)));
   } catch {
     return undefined;
   }
