@@ -7,7 +7,7 @@ import { pollInvitation, invitationInstructions, createInvitation, waitingIndica
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 
 /** @param {() => unknown} onFinished */
 export async function addDevice(onFinished) {
@@ -20,7 +20,7 @@ export async function addDevice(onFinished) {
   const user = h(
     "select",
     { name: "user" },
-    users.map(({ user_id: id, username }) => h("option", { value: id, selected: username === who().username }, username)),
+    users.map(({ user_id: id, username }) => h("option", { value: id, selected: username === currentSession().username }, username)),
   );
   const showInvitation = async () => {
     const invitation = await createInvitation({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value });

@@ -7,7 +7,7 @@ import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, baseName, shellQuote } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { grantsOf, inWords } from "./rules.js";
 import { sight } from "./sight.js";
 
@@ -15,7 +15,7 @@ import { sight } from "./sight.js";
 
 /** @param {string} key @param {string} label @param {Rule[]} rules */
 export function showKey(key, label, rules) {
-  const url = who().node_url || location.origin;
+  const url = currentSession().node_url || location.origin;
   const path = grantsOf(rules)?.find(({ may: level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
   const authHeaders = requestJson("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({

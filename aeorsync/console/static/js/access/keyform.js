@@ -5,7 +5,7 @@ import { h } from "../parts/dom.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { ruleBuilder, ruleChanger } from "./builder.js";
 import { showKey } from "./handing-over.js";
 
@@ -54,7 +54,7 @@ export async function newKey(onCreated, userId) {
     "select",
     { name: "user" },
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: id === userId }, username)),
-    who().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
+    currentSession().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
   );
   const name = nameInput();
   const usernameField = formField(t`Username`, name, NAMES);
@@ -110,7 +110,7 @@ export async function newKey(onCreated, userId) {
 
 /** Opens the edit dialog. Only root can change anything but the name. @param {Key} key @param {() => unknown} onChanged */
 export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
-  const isRoot = who().is_root;
+  const isRoot = currentSession().is_root;
   const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(

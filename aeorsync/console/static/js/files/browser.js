@@ -6,7 +6,7 @@ import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { copyLink, download, may, moveAway, remove, rename, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
@@ -222,7 +222,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   emptyState(
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
-    who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
+    currentSession().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
     h("a", { class: "button", href: link(parentPath(path)) }, t`Up to ${baseName(parentPath(path)) || t`All files`}`),
     !snapshot && h("button", { onclick: withBusyButton(() => showDeleted(path)) }, t`Trash`),
   );
@@ -256,7 +256,7 @@ function entryMenuItems(entry, snapshot, open, link) {
     isFolder && { label: t`Details`, icon: "file", action: details },
     { label: t`Download`, icon: "download", action: () => download([entry], snapshot) },
     !!snapshot &&
-      who().is_root && {
+      currentSession().is_root && {
         label: t`Restore`,
         icon: "undo",
         action: () => restoreFrom([entry], snapshot),

@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
 import { shellQuote } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */
 
@@ -27,7 +27,7 @@ const windowsInstructions = (url) =>
 
 /** @param {string} path */
 export function showConnect(path) {
-  const base = who().node_url || location.origin;
+  const base = currentSession().node_url || location.origin;
   const url = `${base}/dav${path === "/" ? "" : encodePath(path)}/`;
   const container = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {

@@ -8,7 +8,7 @@ import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/texts.js";
 import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
 
@@ -118,7 +118,7 @@ function describeUrlReach(url) {
 /** Lists the active links to a path. @param {string} path @returns {Promise<Key[]>} */
 async function fetchActiveLinks(path) {
   /** @type {Key[]} */
-  const keys = who().is_root ? (await getJson("/auth/keys/admin")).items : await getJson("/auth/keys");
+  const keys = currentSession().is_root ? (await getJson("/auth/keys/admin")).items : await getJson("/auth/keys");
   return keys.filter(({ public_link: link }) => link?.path === path && link.state !== "ended").reverse();
 }
 
@@ -169,6 +169,6 @@ export function used(key, link) {
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
   if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, confirmLabel: t`Revoke`, danger: true }))) return false;
-  await requestJson("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
+  await requestJson("DELETE", `/auth/keys/${currentSession().is_root ? "admin/" : ""}${id}`);
   return true;
 }

@@ -5,7 +5,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, formatTimeInSentence } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("./past.js").Old} Old */
@@ -46,14 +46,14 @@ export async function takeBack({ path, version, before, hasResolved }) {
  *
  * @param {Old} old
  */
-export const mayReturn = ({ end }) => end !== "now" && (end !== "unknown" || who().is_root);
+export const mayReturn = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
 
 /** @param {string} path @param {Old} old */
 export async function bringBack(path, old) {
   const { now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
-    Promise.reject(who().is_root ? error : forbidden(error)),
+    Promise.reject(currentSession().is_root ? error : forbidden(error)),
   );
   if (!changed) return showNotice(t`${baseName(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };

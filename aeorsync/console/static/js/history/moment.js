@@ -12,7 +12,7 @@ import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
 import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 
 /**
@@ -26,7 +26,7 @@ const CHANGE_LABELS = { back: t`will be restored`, older: t`will be reverted`, g
 /** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<RestoreResult>} */
 const postRestore = (path, json) =>
   requestJson("POST", `/versions/restore${encodePath(path)}`, { json }).catch((error) =>
-    Promise.reject(who().is_root || json.dry_run ? error : forbidden(error)),
+    Promise.reject(currentSession().is_root || json.dry_run ? error : forbidden(error)),
   );
 
 /** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */

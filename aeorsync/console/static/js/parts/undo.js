@@ -1,5 +1,5 @@
 /** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
-import { who } from "../session.js";
+import { currentSession } from "../session.js";
 import { showNotice, showError } from "./notices.js";
 import { t } from "./texts.js";
 
@@ -9,11 +9,11 @@ import { t } from "./texts.js";
 const MAX_OFFER_AGE_MS = 5 * 60_000;
 
 /** Reads a value stored in this window for the signed-in key. @param {string} name */
-export const readSessionValue = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
+export const readSessionValue = (name) => JSON.parse(sessionStorage.getItem(`${name} ${currentSession().key_id}`) ?? "null");
 
 /** Stores a value. If it is too large, the previous value is dropped too. @param {string} name @param {unknown} value */
 export function writeSessionValue(name, value) {
-  const key = `${name} ${who().key_id}`;
+  const key = `${name} ${currentSession().key_id}`;
   try {
     sessionStorage.setItem(key, JSON.stringify(value));
   } catch {

@@ -3,12 +3,12 @@
  * again. Data already on the node is not resent.
  */
 
-import { who } from "../../session.js";
+import { currentSession } from "../../session.js";
 
 /** @typedef {import("./queue.js").Upload} Upload @typedef {Upload & {id: string, seen: number}} Kept */
 
 /** Records are stored per API key, so other users of this browser are not shown them. */
-const storageKey = () => `uploads ${who().key_id}`;
+const storageKey = () => `uploads ${currentSession().key_id}`;
 /** The heartbeat interval of an open page, in milliseconds. */
 const HEARTBEAT_INTERVAL_MS = 5000;
 
