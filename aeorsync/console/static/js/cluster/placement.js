@@ -8,7 +8,7 @@ import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
-/** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").Work} Work */
+/** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").NodePlacementStatus} NodePlacementStatus */
 
 const POLL_INTERVAL_MS = 3000;
 
@@ -21,7 +21,7 @@ export function placement(signal) {
     const rules = placement.items.filter((rule) => rule.copies !== "all" || rule.zones.length);
     container.hidden = !rules.length && !placement.leaving.length;
     if (container.hidden) return;
-    /** @type {{items: Work[]}} */
+    /** @type {{items: NodePlacementStatus[]}} */
     const { items } = await getJson("/sync/placement/nodes", signal);
     const work = new Map(items.map((one) => [one.node_id, one]));
     const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
@@ -44,7 +44,7 @@ function describeStoredShare({ folders, nodes, partitions }, node) {
   return t`${Math.round((100 * held) / partitions.length)}% of ${formatList(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
 }
 
-/** @param {Work | undefined} work @param {boolean} isReplaced */
+/** @param {NodePlacementStatus | undefined} work @param {boolean} isReplaced */
 function placementStatusCell(work, isReplaced) {
   if (isReplaced) return [statusBadge("bad", t`Offline`), detailText(t`Other nodes now store its copies.`)];
   if (!work) return [statusBadge("off", t`No response`)];
