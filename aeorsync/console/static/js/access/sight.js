@@ -14,7 +14,7 @@ const MAX_ENTRIES = 100;
 export async function sight(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
-    /** @type {import("../shapes.js").Page} */
+    /** @type {import("../shapes.js").ListingPage} */
     const { items, total } = await requestJson("GET", fileUrl(folder, { limit: MAX_ENTRIES }), { headers });
     replaceContent(
       container,

@@ -14,7 +14,7 @@ const MAX_LISTED_ITEMS = 4;
 /** @param {Conflict} conflict @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
 export async function fileAndFolder(conflict, signal) {
   const { path, versions } = conflict;
-  /** @type {import("../shapes.js").Page} */
+  /** @type {import("../shapes.js").ListingPage} */
   const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
   const inside = t`Contains ${formatCount(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
