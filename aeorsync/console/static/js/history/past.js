@@ -19,14 +19,14 @@ import { snapshotDisplayName } from "../parts/words.js";
  *
  * @typedef {{now: Old | null, olds: Old[], isCut: boolean, isInConflict: boolean}} Past `now`: null after a deletion;
  *   `olds`: the latest first
- * @typedef {import("../shapes.js").Step} Step @typedef {import("../shapes.js").Kept} Kept
+ * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").Kept} Kept
  */
 
 const MAX_VERSIONS = 1000;
 
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Past>} */
 export async function pastOf(path, signal) {
-  /** @type {{history: Step[], kept: Kept[]}} */
+  /** @type {{history: HistoryEntry[], kept: Kept[]}} */
   const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.
   const exists = history.length > 0 && history[0].change_type !== "deleted";
@@ -43,7 +43,7 @@ export async function pastOf(path, signal) {
   return { now, olds: previousVersions, isCut: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
-/** @param {Step} step @returns {Old} */
+/** @param {HistoryEntry} step @returns {Old} */
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   written: entry.updated_at ?? timestamp,
