@@ -19,14 +19,14 @@ import { snapshotDisplayName } from "../parts/words.js";
  *
  * @typedef {{now: Old | null, olds: Old[], isCut: boolean, isInConflict: boolean}} Past `now`: null after a deletion;
  *   `olds`: the latest first
- * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").Kept} Kept
+ * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").RetainedVersion} RetainedVersion
  */
 
 const MAX_VERSIONS = 1000;
 
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Past>} */
 export async function pastOf(path, signal) {
-  /** @type {{history: HistoryEntry[], kept: Kept[]}} */
+  /** @type {{history: HistoryEntry[], kept: RetainedVersion[]}} */
   const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.
   const exists = history.length > 0 && history[0].change_type !== "deleted";
@@ -51,7 +51,7 @@ const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_ha
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
-/** @param {Kept} kept @returns {Old} */
+/** @param {RetainedVersion} kept @returns {Old} */
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
   ...{ version, kind, size, hash, written, until, end },
   by: personOf({ author }) ?? "",
