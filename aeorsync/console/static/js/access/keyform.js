@@ -9,7 +9,7 @@ import { currentSession } from "../session.js";
 import { ruleBuilder, ruleChanger } from "./builder.js";
 import { showKey } from "./handing-over.js";
 
-/** @typedef {import("../shapes.js").Key} Key */
+/** @typedef {import("../shapes.js").ApiKey} ApiKey */
 
 const KEY_LIFETIMES = /** @type {[number, string][]} */ ([
   [1, t`1 day`],
@@ -108,7 +108,7 @@ export async function newKey(onCreated, userId) {
   );
 }
 
-/** Opens the edit dialog. Only root can change anything but the name. @param {Key} key @param {() => unknown} onChanged */
+/** Opens the edit dialog. Only root can change anything but the name. @param {ApiKey} key @param {() => unknown} onChanged */
 export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = currentSession().is_root;
   const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path

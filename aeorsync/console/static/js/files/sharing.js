@@ -10,7 +10,7 @@ import { t } from "../parts/texts.js";
 import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
 import { currentSession } from "../session.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").Key} Key @typedef {import("../shapes.js").PublicLink} PublicLink */
+/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").ApiKey} ApiKey @typedef {import("../shapes.js").PublicLink} PublicLink */
 
 const DAY_MS = 86_400_000;
 const LOOPBACK_HOST = /^(localhost|127\.|\[::1\])/;
@@ -115,20 +115,20 @@ function describeUrlReach(url) {
   return LOOPBACK_HOST.test(hostname) ? t`on this machine` : PRIVATE_NETWORK_HOST.test(hostname) ? t`on your network` : "";
 }
 
-/** Lists the active links to a path. @param {string} path @returns {Promise<Key[]>} */
+/** Lists the active links to a path. @param {string} path @returns {Promise<ApiKey[]>} */
 async function fetchActiveLinks(path) {
-  /** @type {Key[]} */
+  /** @type {ApiKey[]} */
   const keys = currentSession().is_root ? (await getJson("/auth/keys/admin")).items : await getJson("/auth/keys");
   return keys.filter(({ public_link: link }) => link?.path === path && link.state !== "ended").reverse();
 }
 
-/** @param {HTMLElement} container @param {Key[]} keys @param {boolean} isFolder */
+/** @param {HTMLElement} container @param {ApiKey[]} keys @param {boolean} isFolder */
 function drawLinks(container, keys, isFolder) {
-  const revoke = (/** @type {Key} */ key) => async () => {
+  const revoke = (/** @type {ApiKey} */ key) => async () => {
     if (!(await revokeLink(key))) return;
     drawLinks(container, keys.filter((other) => other !== key), isFolder);
   };
-  const row = (/** @type {Key} */ key) => {
+  const row = (/** @type {ApiKey} */ key) => {
     const link = /** @type {PublicLink} */ (key.public_link);
     const copyUrl = async () => {
       await copyToClipboard(link.url ?? "");
@@ -149,7 +149,7 @@ function drawLinks(container, keys, isFolder) {
 /**
  * Summarizes a link: "password, expires 3 Mar, 4 downloads, last used yesterday".
  *
- * @param {Key} key @param {PublicLink} link
+ * @param {ApiKey} key @param {PublicLink} link
  */
 export function used(key, link) {
   const times = link.hand_in ? link.handed_in && t`${formatCount(link.handed_in, "file")} uploaded` : link.downloads && formatCount(link.downloads, "download");
@@ -165,7 +165,7 @@ export function used(key, link) {
     .join(", ");
 }
 
-/** @param {Key} key @returns {Promise<boolean>} whether somebody wanted it */
+/** @param {ApiKey} key @returns {Promise<boolean>} whether somebody wanted it */
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
   if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, confirmLabel: t`Revoke`, danger: true }))) return false;
