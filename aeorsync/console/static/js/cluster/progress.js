@@ -4,12 +4,12 @@ import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/words.js";
 
-/** @typedef {import("../shapes.js").Progress} Progress */
+/** @typedef {import("../shapes.js").SyncProgress} SyncProgress */
 
 /** Before this many milliseconds, a speed estimate is unreliable. */
 const MIN_ESTIMATE_MS = 2000;
 
-/** @param {Progress} progress @param {import("../parts/dom.js").Child} [action] */
+/** @param {SyncProgress} progress @param {import("../parts/dom.js").Child} [action] */
 export function progress(
   { direction, files_done: done, files_total: all, bytes_done: bytesDone, bytes_total: bytes, path, started_at: since },
   action,
