@@ -6,7 +6,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate } from "../parts/words.js";
 import { currentSession } from "../session.js";
-import { ruleBuilder, ruleChanger } from "./builder.js";
+import { ruleBuilder, ruleEditor } from "./builder.js";
 import { showKey } from "./handing-over.js";
 
 /** @typedef {import("../shapes.js").ApiKey} ApiKey */
@@ -111,7 +111,7 @@ export async function newKey(onCreated, userId) {
 /** Opens the edit dialog. Only root can change anything but the name. @param {ApiKey} key @param {() => unknown} onChanged */
 export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = currentSession().is_root;
-  const editor = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
+  const editor = isRoot && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(
     t`Edit key`,
