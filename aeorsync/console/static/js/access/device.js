@@ -10,7 +10,7 @@ import { t } from "../parts/texts.js";
 import { currentSession } from "../session.js";
 
 /** @param {() => unknown} onFinished */
-export async function addDevice(onFinished) {
+export async function openAddDeviceDialog(onFinished) {
   /** @type {{items: {user_id: string, username: string}[]}} */
   const { items: users } = await getJson("/auth/keys/users");
   const container = h("div", { class: "stack" });
