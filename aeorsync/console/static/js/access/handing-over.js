@@ -14,7 +14,7 @@ import { sight } from "./sight.js";
 /** @typedef {import("../shapes.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
 
 /** @param {string} key @param {string} label @param {Rule[]} rules */
-export function showKey(key, label, rules) {
+export function showNewKey(key, label, rules) {
   const url = currentSession().node_url || location.origin;
   const path = grantsOf(rules)?.find(({ may: level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */

@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { formatDate } from "../parts/words.js";
 import { currentSession } from "../session.js";
 import { ruleBuilder, ruleEditor } from "./builder.js";
-import { showKey } from "./handing-over.js";
+import { showNewKey } from "./handing-over.js";
 
 /** @typedef {import("../shapes.js").ApiKey} ApiKey */
 
@@ -102,7 +102,7 @@ export async function newKey(onCreated, userId) {
         },
       });
       onCreated();
-      showKey(key, label, rules);
+      showNewKey(key, label, rules);
     },
     { wide: true },
   );
