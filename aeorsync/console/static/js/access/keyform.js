@@ -33,7 +33,7 @@ const labelInput = (value) =>
     value,
   });
 
-export const NAMES = t`Letters, digits and . - _ + @`;
+export const USERNAME_HINT = t`Letters, digits and . - _ + @`;
 
 /** Creates the username input. */
 export const nameInput = () =>
@@ -57,7 +57,7 @@ export async function newKey(onCreated, userId) {
     currentSession().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
   );
   const name = nameInput();
-  const usernameField = formField(t`Username`, name, NAMES);
+  const usernameField = formField(t`Username`, name, USERNAME_HINT);
   const lifetime = h("select", { name: "days" }, lifetimeOptions(DEFAULT_LIFETIME_DAYS));
   const fullAccess = h("input", { type: "checkbox", name: "whole", checked: !!userId });
   const fullAccessLabel = h("span");
