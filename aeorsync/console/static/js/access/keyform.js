@@ -36,7 +36,7 @@ const labelInput = (value) =>
 export const USERNAME_HINT = t`Letters, digits and . - _ + @`;
 
 /** Creates the username input. */
-export const nameInput = () =>
+export const usernameInput = () =>
   h("input", {
     name: "username",
     required: true,
@@ -56,7 +56,7 @@ export async function newKey(onCreated, userId) {
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: id === userId }, username)),
     currentSession().is_root && h("option", { value: NEW_USER_OPTION }, t`New user`),
   );
-  const name = nameInput();
+  const name = usernameInput();
   const usernameField = formField(t`Username`, name, USERNAME_HINT);
   const lifetime = h("select", { name: "days" }, lifetimeOptions(DEFAULT_LIFETIME_DAYS));
   const fullAccess = h("input", { type: "checkbox", name: "whole", checked: !!userId });
