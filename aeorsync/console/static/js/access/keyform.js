@@ -46,7 +46,7 @@ export const usernameInput = () =>
   });
 
 /** @param {() => unknown} onCreated @param {string} [userId] for whom, if that is known */
-export async function newKey(onCreated, userId) {
+export async function openNewKeyDialog(onCreated, userId) {
   /** @type {{items: {user_id: string, username: string}[]}} */
   const { items: users } = await getJson("/auth/keys/users");
   const builder = ruleBuilder();
