@@ -109,7 +109,7 @@ export async function openNewKeyDialog(onCreated, userId) {
 }
 
 /** Opens the edit dialog. Only root can change anything but the name. @param {ApiKey} key @param {() => unknown} onChanged */
-export function changeKey({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
+export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = currentSession().is_root;
   const editor = isRoot && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
