@@ -16,7 +16,7 @@ import { sight } from "./sight.js";
 /** @param {string} key @param {string} label @param {Rule[]} rules */
 export function showNewKey(key, label, rules) {
   const url = currentSession().node_url || location.origin;
-  const path = grantsOf(rules)?.find(({ may: level }) => !["none", "drop"].includes(level))?.path ?? "/";
+  const path = grantsOf(rules)?.find(({ level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
   const authHeaders = requestJson("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
     Authorization: `Bearer ${token}`,
