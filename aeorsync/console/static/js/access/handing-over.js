@@ -8,7 +8,7 @@ import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, baseName, shellQuote } from "../parts/words.js";
 import { currentSession } from "../session.js";
-import { grantsOf, inWords } from "./rules.js";
+import { rulesToGrants, inWords } from "./rules.js";
 import { sight } from "./sight.js";
 
 /** @typedef {import("../shapes.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
@@ -16,7 +16,7 @@ import { sight } from "./sight.js";
 /** @param {string} key @param {string} label @param {Rule[]} rules */
 export function showNewKey(key, label, rules) {
   const url = currentSession().node_url || location.origin;
-  const path = grantsOf(rules)?.find(({ level }) => !["none", "drop"].includes(level))?.path ?? "/";
+  const path = rulesToGrants(rules)?.find(({ level }) => !["none", "drop"].includes(level))?.path ?? "/";
   /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
   const authHeaders = requestJson("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
     Authorization: `Bearer ${token}`,
