@@ -9,7 +9,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, baseName, shellQuote } from "../parts/words.js";
 import { currentSession } from "../session.js";
 import { rulesToGrants, describeRules } from "./rules.js";
-import { sight } from "./sight.js";
+import { visibleFilesBrowser } from "./sight.js";
 
 /** @typedef {import("../shapes.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
 
@@ -34,7 +34,7 @@ export function showNewKey(key, label, rules) {
     "toggle",
     () =>
       authHeaders
-        .then((headers) => sight(headers, rules.length ? describeRules(rules) : t`do everything its owner can do`))
+        .then((headers) => visibleFilesBrowser(headers, rules.length ? describeRules(rules) : t`do everything its owner can do`))
         .then((fileBrowser) => visibleFiles.append(fileBrowser), showError),
     { once: true },
   );

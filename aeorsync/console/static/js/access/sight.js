@@ -11,7 +11,7 @@ import { parentPath, baseName, formatCount } from "../parts/words.js";
 const MAX_ENTRIES = 100;
 
 /** @param {Record<string, string>} headers that identify the key @param {string} permissionsText what it may do, in words @returns {Promise<HTMLElement>} */
-export async function sight(headers, permissionsText) {
+export async function visibleFilesBrowser(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
     /** @type {import("../shapes.js").ListingPage} */
