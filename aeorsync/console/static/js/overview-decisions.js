@@ -6,7 +6,7 @@ import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
-import { askAboutAbsence, missed } from "./cluster/absence.js";
+import { askAboutAbsence, describeAbsence } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
 
@@ -33,7 +33,7 @@ const absenceRow = (absence) =>
     "li",
     null,
     icon("alert"),
-    h("div", { class: "grow" }, h("strong", null, t`Deleted while this node was offline`), h("small", null, missed(absence))),
+    h("div", { class: "grow" }, h("strong", null, t`Deleted while this node was offline`), h("small", null, describeAbsence(absence))),
     h("button", { "data-key": "absence", onclick: () => askAboutAbsence(absence) }, t`Review`),
   );
 

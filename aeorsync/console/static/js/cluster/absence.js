@@ -10,7 +10,7 @@ import { formatDate, formatCount } from "../parts/words.js";
 /** @typedef {import("../shapes.js").Absence} Absence */
 
 /** Describes how many files are affected. @param {Absence} absence */
-export const missed = ({ since, files }) =>
+export const describeAbsence = ({ since, files }) =>
   files === null
     ? t`Offline since ${formatDate(since)}. Another node must respond before the deleted files can be identified.`
     : files === 1
@@ -36,7 +36,7 @@ export function askAboutAbsence(absence) {
           dispatchEvent(new Event(PEERS_CHANGED_EVENT));
         });
       return [
-        h("p", null, missed(absence)),
+        h("p", null, describeAbsence(absence)),
         examples.length > 0 && h("ul", { class: "paths", tabindex: 0 }, examples.map((path) => h("li", null, path))),
         more > 0 && examples.length > 0 && h("p", { class: "soft" }, t`and ${formatCount(more, "other")}`),
         h("p", { class: "soft" }, t`This node will not sync until you decide. Files edited on this node in the meantime are kept either way.`),
