@@ -6,7 +6,7 @@ import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
-import { askAboutAbsence, describeAbsence } from "./cluster/absence.js";
+import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
 import { nodeOf, personOf } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
 
@@ -34,7 +34,7 @@ const absenceRow = (absence) =>
     null,
     icon("alert"),
     h("div", { class: "grow" }, h("strong", null, t`Deleted while this node was offline`), h("small", null, describeAbsence(absence))),
-    h("button", { "data-key": "absence", onclick: () => askAboutAbsence(absence) }, t`Review`),
+    h("button", { "data-key": "absence", onclick: () => openAbsenceDialog(absence) }, t`Review`),
   );
 
 /**

@@ -18,7 +18,7 @@ export const describeAbsence = ({ since, files }) =>
       : t`Offline since ${formatDate(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
 
 /** @param {Absence} absence */
-export function askAboutAbsence(absence) {
+export function openAbsenceDialog(absence) {
   const { examples, files } = absence;
   const more = (files ?? 0) - examples.length;
   openDialog(
