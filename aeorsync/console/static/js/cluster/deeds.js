@@ -11,7 +11,7 @@ import { formatCount } from "../parts/words.js";
 const notifyPeersChanged = () => dispatchEvent(new Event(PEERS_CHANGED_EVENT));
 
 /** @param {"pull" | "push"} direction @param {Peer} [peer] all of them without */
-export async function exchange(direction, peer) {
+export async function triggerSync(direction, peer) {
   /** @type {{results: {ok: boolean, error?: string, operations_applied?: number}[], skipped: unknown[]}} */
   const { results, skipped } = await requestJson(
     "POST",
