@@ -27,7 +27,7 @@ export async function triggerSync(direction, peer) {
 }
 
 /** @param {Peer} peer */
-export async function compareAll(peer) {
+export async function repairFromPeer(peer) {
   const { results, skipped } = await requestJson("POST", `/sync/repair?peer=${peer.node_id}`);
   if (skipped.length || !results[0]?.ok)
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
