@@ -38,7 +38,7 @@ export async function repairFromPeer(peer) {
 }
 
 /** Stops the current sync run. Data already received is kept. @param {Peer} peer */
-export async function stop(peer) {
+export async function stopSync(peer) {
   await requestJson("POST", `/sync/stop?peer=${peer.node_id}`);
   notifyPeersChanged();
   const pause = async () => {
