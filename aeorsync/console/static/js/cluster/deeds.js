@@ -49,7 +49,7 @@ export async function stopSync(peer) {
 }
 
 /** @param {Peer} peer */
-export async function unlink(peer) {
+export async function disconnectPeer(peer) {
   const name = peerName(peer);
   const isConfirmed = await confirmDialog({
     title: t`Disconnect ${name}?`,
