@@ -64,7 +64,7 @@ export async function disconnectPeer(peer) {
 }
 
 /** @param {Peer | Member} node */
-export async function remove(node) {
+export async function removeMember(node) {
   const name = peerName(node);
   const isConfirmed = await confirmDialog({
     title: t`Remove ${name} permanently?`,
