@@ -2,7 +2,7 @@
 import { t } from "../parts/texts.js";
 import { formatDate, formatList } from "../parts/words.js";
 
-export const EVERYTHING = t`Everything`;
+export const EVERYTHING_LABEL = t`Everything`;
 
 const WILDCARD = /[*?[\]{}]/;
 const MAX_PATTERNS = 100;
@@ -54,7 +54,7 @@ const hasBalancedBrackets = (glob) =>
 
 /** Describes include and exclude patterns in one sentence. @param {string[]} includes @param {string[]} excludes */
 export function exchanged(includes, excludes) {
-  const what = includes.length ? t`Only ${formatList(includes.map(describeGlob))}` : EVERYTHING;
+  const what = includes.length ? t`Only ${formatList(includes.map(describeGlob))}` : EVERYTHING_LABEL;
   return `${what}${excludes.length ? t`, except ${formatList(excludes.map(describeGlob))}` : ""}.`;
 }
 
