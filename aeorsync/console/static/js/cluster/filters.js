@@ -20,7 +20,7 @@ export function lineToGlob(line) {
 }
 
 /** Parses a field with one pattern per line. @param {string} text */
-export const patterns = (text) => text.split("\n").filter((line) => line.trim()).map(lineToGlob);
+export const textToGlobs = (text) => text.split("\n").filter((line) => line.trim()).map(lineToGlob);
 
 /**
  * The node stores a folder as two patterns (the folder and its contents). The user sees one.
