@@ -27,7 +27,7 @@ export const textToGlobs = (text) => text.split("\n").filter((line) => line.trim
  *
  * @param {string[] | null} globs
  */
-export const brief = (globs) =>
+export const collapseFolderGlobs = (globs) =>
   (globs ?? []).filter((glob, _, all) => !glob.endsWith("/**") || !all.includes(glob.slice(0, -3)));
 
 /** Describes a pattern. @param {string} glob */
@@ -65,7 +65,7 @@ export function exchanged(includes, excludes) {
  */
 export const terms = (peer) =>
   [
-    exchanged(brief(peer.sync_paths), brief(peer.excludes)).slice(0, -1),
+    exchanged(collapseFolderGlobs(peer.sync_paths), collapseFolderGlobs(peer.excludes)).slice(0, -1),
     peer.direction === "pull" && t`this node only receives`,
     peer.direction === "push" && t`this node only sends`,
     peer.start_time && t`no files last modified before ${formatDate(peer.start_time)}`,
