@@ -42,7 +42,7 @@ export function describeGlob(glob) {
 }
 
 /** Returns the reason the node would reject the patterns, or "" if they are valid. @param {string[]} globs */
-export function mistake(globs) {
+export function findGlobError(globs) {
   if (globs.length > MAX_PATTERNS) return t`Enter at most ${MAX_PATTERNS} lines.`;
   const wrong = globs.find((glob) => /\*\*\*|\/\/|\/\.\.?(\/|$)/.test(glob) || !hasBalancedBrackets(glob));
   return wrong ? t`“${wrong}” cannot match any path. Check its asterisks, slashes and brackets.` : "";
