@@ -53,7 +53,7 @@ const hasBalancedBrackets = (glob) =>
   [/[[\]]/g, /[{}]/g].every((pair) => (glob.replace(/\\./g, "").match(pair) ?? []).length % 2 === 0);
 
 /** Describes include and exclude patterns in one sentence. @param {string[]} includes @param {string[]} excludes */
-export function exchanged(includes, excludes) {
+export function describeFilters(includes, excludes) {
   const what = includes.length ? t`Only ${formatList(includes.map(describeGlob))}` : EVERYTHING_LABEL;
   return `${what}${excludes.length ? t`, except ${formatList(excludes.map(describeGlob))}` : ""}.`;
 }
@@ -65,7 +65,7 @@ export function exchanged(includes, excludes) {
  */
 export const terms = (peer) =>
   [
-    exchanged(collapseFolderGlobs(peer.sync_paths), collapseFolderGlobs(peer.excludes)).slice(0, -1),
+    describeFilters(collapseFolderGlobs(peer.sync_paths), collapseFolderGlobs(peer.excludes)).slice(0, -1),
     peer.direction === "pull" && t`this node only receives`,
     peer.direction === "push" && t`this node only sends`,
     peer.start_time && t`no files last modified before ${formatDate(peer.start_time)}`,
