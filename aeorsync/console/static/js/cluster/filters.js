@@ -63,7 +63,7 @@ export function describeFilters(includes, excludes) {
  *
  * @param {import("../shapes.js").Peer} peer
  */
-export const terms = (peer) =>
+export const describeSyncScope = (peer) =>
   [
     describeFilters(collapseFolderGlobs(peer.sync_paths), collapseFolderGlobs(peer.excludes)).slice(0, -1),
     peer.direction === "pull" && t`this node only receives`,
