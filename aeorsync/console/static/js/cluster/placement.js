@@ -13,7 +13,7 @@ import { formatList, formatDuration, formatSize, formatCount } from "../parts/wo
 const POLL_INTERVAL_MS = 3000;
 
 /** Creates a section that is hidden while it has no content. @param {AbortSignal} signal */
-export function placement(signal) {
+export function placementSection(signal) {
   const container = h("div", { hidden: true });
   const refresh = async () => {
     /** @type {Placement} */
