@@ -50,7 +50,7 @@ const ZONE_OPTIONS = [
 ];
 
 /** @param {AbortSignal} signal */
-export function policies(signal) {
+export function policiesSection(signal) {
   const container = h("div");
   /** @type {Member[]} */
   let nodes = [];
