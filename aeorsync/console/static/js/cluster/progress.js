@@ -10,7 +10,7 @@ import { formatNumber, formatDuration, baseName, formatSize, formatCount } from 
 const MIN_ESTIMATE_MS = 2000;
 
 /** @param {SyncProgress} progress @param {import("../parts/dom.js").Child} [action] */
-export function progress(
+export function syncProgress(
   { direction, files_done: done, files_total: all, bytes_done: bytesDone, bytes_total: bytes, path, started_at: since },
   action,
 ) {
