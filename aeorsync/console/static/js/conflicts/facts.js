@@ -10,7 +10,7 @@ import { preview } from "../files/preview.js";
 const PREVIEWABLE_TYPES = /^(image|audio|video)\/|pdf/;
 
 /** @param {string} path @param {Side[]} sides the two that are compared @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
-export async function facts(path, sides, signal) {
+export async function compareMetadata(path, sides, signal) {
   const hasPreview = sides.some(({ version }) => PREVIEWABLE_TYPES.test(version.content_type ?? "") && version.href);
   const summary = describeDifference(sides.map(({ version }) => version));
   if (!hasPreview) {

@@ -1,5 +1,5 @@
 /** Compares a previous version with the current file. */
-import { facts } from "../conflicts/facts.js";
+import { compareMetadata } from "../conflicts/facts.js";
 import { pictures } from "../conflicts/pictures.js";
 import { textOf } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
@@ -33,7 +33,7 @@ export async function beside(path, old, now, signal) {
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return pictures(path, sides);
   const [before, after] = await Promise.all(sides.map(({ version }) => textOf(version, signal)));
-  if (!before || !after) return facts(path, sides, signal);
+  if (!before || !after) return compareMetadata(path, sides, signal);
   return textComparison({ name: sides[0].name, text: before }, { name: sides[1].name, text: after }, null, null);
 }
 
