@@ -12,7 +12,7 @@ import { keepBoth } from "./resolving.js";
 const MAX_LISTED_ITEMS = 4;
 
 /** @param {Conflict} conflict @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
-export async function fileAndFolder(conflict, signal) {
+export async function fileAndFolderConflictView(conflict, signal) {
   const { path, versions } = conflict;
   /** @type {import("../shapes.js").ListingPage} */
   const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
