@@ -1,6 +1,6 @@
 /** Finds a common subsequence of two lists, such as lines of two texts or words of two lines. */
 
-/** @typedef {[number, number]} Pair places of the same thing in both lists */
+/** @typedef {[number, number]} IndexPair places of the same thing in both lists */
 
 const MAX_EDIT_DISTANCE = 1000;
 
@@ -8,7 +8,7 @@ const MAX_EDIT_DISTANCE = 1000;
  * Anchors on items that are unique in both lists, then uses the shortest edit script between anchors.
  *
  * @param {string[]} a @param {string[]} b
- * @returns {Pair[]}
+ * @returns {IndexPair[]}
  */
 export function matches(a, b) {
   let start = 0;
@@ -17,21 +17,21 @@ export function matches(a, b) {
   while (end < Math.min(a.length, b.length) - start && a[a.length - 1 - end] === b[b.length - 1 - end]) end += 1;
   const [innerA, innerB] = [a.slice(start, a.length - end), b.slice(start, b.length - end)];
   return [
-    ...Array.from({ length: start }, (_, at) => /** @type {Pair} */ ([at, at])),
-    ...matchBetweenAnchors(innerA, innerB).map(([x, y]) => /** @type {Pair} */ ([x + start, y + start])),
-    ...Array.from({ length: end }, (_, at) => /** @type {Pair} */ ([a.length - end + at, b.length - end + at])),
+    ...Array.from({ length: start }, (_, at) => /** @type {IndexPair} */ ([at, at])),
+    ...matchBetweenAnchors(innerA, innerB).map(([x, y]) => /** @type {IndexPair} */ ([x + start, y + start])),
+    ...Array.from({ length: end }, (_, at) => /** @type {IndexPair} */ ([a.length - end + at, b.length - end + at])),
   ];
 }
 
-/** @param {string[]} a @param {string[]} b @returns {Pair[]} */
+/** @param {string[]} a @param {string[]} b @returns {IndexPair[]} */
 function matchBetweenAnchors(a, b) {
   if (!a.length || !b.length) return [];
   const anchors = findUniqueAnchors(a, b);
   if (!anchors.length) return myersDiff(a, b);
-  /** @type {Pair[]} */
+  /** @type {IndexPair[]} */
   const found = [];
   let [fromA, fromB] = [0, 0];
-  for (const [toA, toB] of [...anchors, /** @type {Pair} */ ([a.length, b.length])]) {
+  for (const [toA, toB] of [...anchors, /** @type {IndexPair} */ ([a.length, b.length])]) {
     const between = matches(a.slice(fromA, toA), b.slice(fromB, toB));
     for (const [x, y] of between) found.push([x + fromA, y + fromB]);
     if (toA < a.length) found.push([toA, toB]);
@@ -43,7 +43,7 @@ function matchBetweenAnchors(a, b) {
 /**
  * Finds items that occur exactly once in each list and in the same order.
  *
- * @param {string[]} a @param {string[]} b @returns {Pair[]}
+ * @param {string[]} a @param {string[]} b @returns {IndexPair[]}
  */
 function findUniqueAnchors(a, b) {
   const inB = indexUniqueItems(b);
@@ -63,7 +63,7 @@ function findUniqueAnchors(a, b) {
     pair.before = rows[low - 1] ?? null;
     rows[low] = pair;
   }
-  /** @type {Pair[]} */
+  /** @type {IndexPair[]} */
   const found = [];
   for (let pair = rows.at(-1) ?? null; pair; pair = pair.before) found.push([pair.x, pair.y]);
   return found.reverse();
@@ -80,7 +80,7 @@ function indexUniqueItems(items) {
 /**
  * Runs Myers' greedy diff algorithm. Finds no matches if the lists differ too much.
  *
- * @param {string[]} a @param {string[]} b @returns {Pair[]}
+ * @param {string[]} a @param {string[]} b @returns {IndexPair[]}
  */
 function myersDiff(a, b) {
   const maxSteps = Math.min(a.length + b.length, MAX_EDIT_DISTANCE);
@@ -100,9 +100,9 @@ function myersDiff(a, b) {
   return [];
 }
 
-/** @param {Int32Array[]} trail how far each diagonal got, by steps @param {number} x @param {number} y @returns {Pair[]} */
+/** @param {Int32Array[]} trail how far each diagonal got, by steps @param {number} x @param {number} y @returns {IndexPair[]} */
 function backtrackMatches(trail, x, y) {
-  /** @type {Pair[]} */
+  /** @type {IndexPair[]} */
   const found = [];
   for (let steps = trail.length - 1; steps >= 0; steps -= 1) {
     const reach = (/** @type {number} */ k) => trail[steps][k + steps + 1];

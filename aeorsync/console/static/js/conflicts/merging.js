@@ -125,7 +125,7 @@ function twoWayHunks(left, right) {
   /** @type {Part[]} */
   const parts = [];
   let [l, r] = [0, 0];
-  const end = /** @type {import("./matching.js").Pair} */ ([left.length, right.length]);
+  const end = /** @type {import("./matching.js").IndexPair} */ ([left.length, right.length]);
   for (const [toLeft, toRight] of [...matches(left, right), end]) {
     if (toLeft > l || toRight > r)
       parts.push({ kind: "clash", base: [], left: left.slice(l, toLeft), right: right.slice(r, toRight) });
