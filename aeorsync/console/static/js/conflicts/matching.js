@@ -10,7 +10,7 @@ const MAX_EDIT_DISTANCE = 1000;
  * @param {string[]} a @param {string[]} b
  * @returns {IndexPair[]}
  */
-export function matches(a, b) {
+export function commonSubsequence(a, b) {
   let start = 0;
   while (start < a.length && start < b.length && a[start] === b[start]) start += 1;
   let end = 0;
@@ -32,7 +32,7 @@ function matchBetweenAnchors(a, b) {
   const found = [];
   let [fromA, fromB] = [0, 0];
   for (const [toA, toB] of [...anchors, /** @type {IndexPair} */ ([a.length, b.length])]) {
-    const between = matches(a.slice(fromA, toA), b.slice(fromB, toB));
+    const between = commonSubsequence(a.slice(fromA, toA), b.slice(fromB, toB));
     for (const [x, y] of between) found.push([x + fromA, y + fromB]);
     if (toA < a.length) found.push([toA, toB]);
     [fromA, fromB] = [toA + 1, toB + 1];

@@ -6,7 +6,7 @@
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
  * @typedef {"left" | "right" | "two"} Pick what stays of a clash
  */
-import { matches } from "./matching.js";
+import { commonSubsequence } from "./matching.js";
 
 /** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Part[]} */
 export function compare(left, right, base) {
@@ -105,7 +105,7 @@ function diffAgainstBase(version, side, base) {
   /** @type {Change[]} */
   const changes = [];
   let [from, first] = [0, 0];
-  for (const [to, last] of [...matches(base, version), [base.length, version.length]]) {
+  for (const [to, last] of [...commonSubsequence(base, version), [base.length, version.length]]) {
     if (to > from || last > first) changes.push({ side, from, to, lines: version.slice(first, last) });
     [from, first] = [to + 1, last + 1];
   }
@@ -126,7 +126,7 @@ function twoWayHunks(left, right) {
   const parts = [];
   let [l, r] = [0, 0];
   const end = /** @type {import("./matching.js").IndexPair} */ ([left.length, right.length]);
-  for (const [toLeft, toRight] of [...matches(left, right), end]) {
+  for (const [toLeft, toRight] of [...commonSubsequence(left, right), end]) {
     if (toLeft > l || toRight > r)
       parts.push({ kind: "clash", base: [], left: left.slice(l, toLeft), right: right.slice(r, toRight) });
     if (toLeft < left.length) appendUnchangedLine(parts, left[toLeft]);
