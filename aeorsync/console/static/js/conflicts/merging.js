@@ -2,19 +2,19 @@
  * Line-based three-way merge.
  *
  * @typedef {import("./texts.js").Text} Text
- * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Part
+ * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Hunk
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
  * @typedef {"left" | "right" | "two"} Pick what stays of a clash
  */
 import { commonSubsequence } from "./matching.js";
 
-/** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Part[]} */
+/** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Hunk[]} */
 export function compare(left, right, base) {
   const parts = base ? threeWayHunks(left.lines, right.lines, base.lines) : twoWayHunks(left.lines, right.lines);
   return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
 }
 
-/** The merged text. @param {Part[]} parts @param {Map<Part, Pick>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
+/** The merged text. @param {Hunk[]} parts @param {Map<Hunk, Pick>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
 export function merged(parts, picks, left, right, base) {
   const lines = parts.flatMap((part) => {
     if (part.kind === "same") return part.base;
@@ -73,11 +73,11 @@ function preferChanged(left, right, base) {
 
 /** @typedef {{side: "left" | "right", from: number, to: number, lines: string[]}} Change lines of the base, and what they became */
 
-/** @param {string[]} left @param {string[]} right @param {string[]} base @returns {Part[]} */
+/** @param {string[]} left @param {string[]} right @param {string[]} base @returns {Hunk[]} */
 function threeWayHunks(left, right, base) {
   const changes = [...diffAgainstBase(left, "left", base), ...diffAgainstBase(right, "right", base)];
   changes.sort((one, other) => one.from - other.from || one.to - other.to);
-  /** @type {Part[]} */
+  /** @type {Hunk[]} */
   const parts = [];
   let done = 0;
   while (changes.length) {
@@ -120,9 +120,9 @@ function diffAgainstBase(version, side, base) {
 const changesOverlap = (next, last, end) =>
   next.from < end || (next.from === end && (next.from === next.to || last.from === last.to));
 
-/** @param {string[]} left @param {string[]} right @returns {Part[]} */
+/** @param {string[]} left @param {string[]} right @returns {Hunk[]} */
 function twoWayHunks(left, right) {
-  /** @type {Part[]} */
+  /** @type {Hunk[]} */
   const parts = [];
   let [l, r] = [0, 0];
   const end = /** @type {import("./matching.js").IndexPair} */ ([left.length, right.length]);
@@ -135,14 +135,14 @@ function twoWayHunks(left, right) {
   return parts;
 }
 
-/** @param {Part[]} parts @param {string} line */
+/** @param {Hunk[]} parts @param {string} line */
 function appendUnchangedLine(parts, line) {
   const last = parts[parts.length - 1];
   if (last?.kind === "same") last.base.push(line);
   else parts.push({ kind: "same", base: [line], left: [], right: [] });
 }
 
-/** @param {string[]} base @param {string[]} left @param {string[]} right @returns {Part} */
+/** @param {string[]} base @param {string[]} left @param {string[]} right @returns {Hunk} */
 function classifyHunk(base, left, right) {
   const equal = (/** @type {string[]} */ a, /** @type {string[]} */ b) =>
     a.length === b.length && a.every((line, at) => line === b[at]);
@@ -153,7 +153,7 @@ function classifyHunk(base, left, right) {
 /**
  * Trims the lines that both sides have in common from the ends of an overlapping change.
  *
- * @param {Part} clash @returns {Part[]}
+ * @param {Hunk} clash @returns {Hunk[]}
  */
 function trimCommonLines({ base, left, right }) {
   const maxCommon = Math.min(left.length, right.length);
@@ -162,7 +162,7 @@ function trimCommonLines({ base, left, right }) {
   let end = 0;
   while (end < maxCommon - start && left[left.length - 1 - end] === right[right.length - 1 - end]) end += 1;
   const commonHunk = (/** @type {string[]} */ lines) =>
-    lines.length ? [/** @type {Part} */ ({ kind: "both", base: [], left: lines, right: lines })] : [];
+    lines.length ? [/** @type {Hunk} */ ({ kind: "both", base: [], left: lines, right: lines })] : [];
   return [
     ...commonHunk(left.slice(0, start)),
     { kind: "clash", base, left: left.slice(start, left.length - end), right: right.slice(start, right.length - end) },
