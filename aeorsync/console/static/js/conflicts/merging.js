@@ -4,7 +4,7 @@
  * @typedef {import("./texts.js").Text} Text
  * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Hunk
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
- * @typedef {"left" | "right" | "two"} Pick what stays of a clash
+ * @typedef {"left" | "right" | "two"} HunkChoice what stays of a clash
  */
 import { commonSubsequence } from "./matching.js";
 
@@ -14,7 +14,7 @@ export function compare(left, right, base) {
   return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
 }
 
-/** The merged text. @param {Hunk[]} parts @param {Map<Hunk, Pick>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
+/** The merged text. @param {Hunk[]} parts @param {Map<Hunk, HunkChoice>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
 export function merged(parts, picks, left, right, base) {
   const lines = parts.flatMap((part) => {
     if (part.kind === "same") return part.base;
