@@ -9,7 +9,7 @@
 import { commonSubsequence } from "./matching.js";
 
 /** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Hunk[]} */
-export function compare(left, right, base) {
+export function computeHunks(left, right, base) {
   const parts = base ? threeWayHunks(left.lines, right.lines, base.lines) : twoWayHunks(left.lines, right.lines);
   return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
 }
@@ -44,7 +44,7 @@ export function merged(parts, picks, left, right, base) {
  */
 export function mergedAll([text, ...others], base) {
   for (const other of others) {
-    const parts = compare(text, other, base);
+    const parts = computeHunks(text, other, base);
     if (!fit(text, other) || parts.some(({ kind }) => kind === "clash")) return null;
     text = merged(parts, new Map(), text, other, base);
   }
