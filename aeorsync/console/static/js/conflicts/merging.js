@@ -15,7 +15,7 @@ export function computeHunks(left, right, base) {
 }
 
 /** The merged text. @param {Hunk[]} parts @param {Map<Hunk, HunkChoice>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
-export function merged(parts, picks, left, right, base) {
+export function applyMerge(parts, picks, left, right, base) {
   const lines = parts.flatMap((part) => {
     if (part.kind === "same") return part.base;
     const pick = part.kind === "clash" ? picks.get(part) : part.kind;
@@ -46,7 +46,7 @@ export function mergedAll([text, ...others], base) {
   for (const other of others) {
     const parts = computeHunks(text, other, base);
     if (!fit(text, other) || parts.some(({ kind }) => kind === "clash")) return null;
-    text = merged(parts, new Map(), text, other, base);
+    text = applyMerge(parts, new Map(), text, other, base);
   }
   return text;
 }
