@@ -42,7 +42,7 @@ export function applyMerge(parts, picks, left, right, base) {
  *
  * @param {Text[]} texts @param {Text | null} base @returns {Text | null}
  */
-export function mergedAll([text, ...others], base) {
+export function mergeAll([text, ...others], base) {
   for (const other of others) {
     const parts = computeHunks(text, other, base);
     if (!fit(text, other) || parts.some(({ kind }) => kind === "clash")) return null;
