@@ -45,7 +45,7 @@ export function applyMerge(parts, picks, left, right, base) {
 export function mergeAll([text, ...others], base) {
   for (const other of others) {
     const parts = computeHunks(text, other, base);
-    if (!fit(text, other) || parts.some(({ kind }) => kind === "clash")) return null;
+    if (!haveCompatibleEncodings(text, other) || parts.some(({ kind }) => kind === "clash")) return null;
     text = applyMerge(parts, new Map(), text, other, base);
   }
   return text;
@@ -56,7 +56,7 @@ export function mergeAll([text, ...others], base) {
  *
  * @param {Text} left @param {Text} right
  */
-export const fit = (left, right) =>
+export const haveCompatibleEncodings = (left, right) =>
   left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isEitherAscii(left, right);
 
 /** @param {Text} left @param {Text} right */
