@@ -11,7 +11,7 @@ const properNames = new Set();
 const recordProperName = (name) => (name ? (properNames.add(name), name) : null);
 
 /** Whether a text starts with a user or node name rather than a description. @param {string} text */
-export const isProper = (text) => [...properNames].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
+export const startsWithProperName = (text) => [...properNames].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
 
 /**
  * Returns a version's author. A key without a specific user is identified by its label.
@@ -30,7 +30,7 @@ export const nodeOf = (version) => recordProperName(version.node_name) ?? t`node
 export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
 
 /** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
-export const begun = (name) => (isProper(name) ? name : capitalize(name));
+export const begun = (name) => (startsWithProperName(name) ? name : capitalize(name));
 
 /** @param {Version[]} versions @returns {string[]} a name for each */
 export function namesOf(versions) {
