@@ -18,7 +18,7 @@ export const startsWithProperName = (text) => [...properNames].some((name) => te
  *
  * @param {Pick<Version, "author">} version
  */
-export function personOf({ author }) {
+export function authorName({ author }) {
   if (!author) return null;
   return recordProperName(author.username && author.username !== "root" ? author.username : author.label || author.username);
 }
@@ -35,11 +35,11 @@ export const begun = (name) => (startsWithProperName(name) ? name : capitalize(n
 /** @param {Version[]} versions @returns {string[]} a name for each */
 export function namesOf(versions) {
   // "root" does not identify a person, since anyone may hold the root key.
-  const person = (/** @type {Version} */ version) => (personOf(version) === "root" ? null : personOf(version));
+  const person = (/** @type {Version} */ version) => (authorName(version) === "root" ? null : authorName(version));
   const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ origin) =>
     person(version) && origin && origin !== person(version) ? t`${person(version)} on ${origin}` : (person(version) ?? origin);
   const namingStrategies = [
-    personOf,
+    authorName,
     (/** @type {Version} */ version) => person(version) ?? nodeOf(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
     (/** @type {Version} */ version) => on(version, nodeOf(version)),

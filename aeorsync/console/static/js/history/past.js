@@ -1,5 +1,5 @@
 /** Lists a file's current version and all restorable versions. */
-import { personOf } from "../conflicts/names.js";
+import { authorName } from "../conflicts/names.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { t } from "../parts/texts.js";
 import { snapshotDisplayName } from "../parts/words.js";
@@ -47,13 +47,13 @@ export async function pastOf(path, signal) {
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   written: entry.updated_at ?? timestamp,
-  by: [personOf(entry), entry.node_name].filter(Boolean).join(t` on `),
+  by: [authorName(entry), entry.node_name].filter(Boolean).join(t` on `),
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
 /** @param {RetainedVersion} kept @returns {Old} */
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
   ...{ version, kind, size, hash, written, until, end },
-  by: personOf({ author }) ?? "",
+  by: authorName({ author }) ?? "",
   snapshots: [],
 });

@@ -1,5 +1,5 @@
 /** A folder's timeline: when files changed, who changed them, and signs of damage. */
-import { personOf } from "../conflicts/names.js";
+import { authorName } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
@@ -111,7 +111,7 @@ const describeChangeCounts = ({ restored, added, changed, renamed, deleted }) =>
 /** @param {string} path @param {TimelineEntry} entry */
 function timelineRow(path, entry) {
   const { began_at: began, restore_at: at, authors, damage, examples } = entry;
-  const people = new Set(authors.map((author) => personOf({ author }) ?? t`a deleted key`));
+  const people = new Set(authors.map((author) => authorName({ author }) ?? t`a deleted key`));
   const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
   const names = examples.map((one) => visible(baseName(one))).join(", ") + (isMore ? ", …" : "");
   return h(
