@@ -7,7 +7,7 @@ import { t } from "./parts/texts.js";
 import { formatConflictCount } from "./parts/waiting.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
-import { nodeOf, authorName } from "./conflicts/names.js";
+import { versionNodeName, authorName } from "./conflicts/names.js";
 import { visible } from "./files/names.js";
 
 const MAX_SHOWN_CONFLICTS = 4;
@@ -43,8 +43,8 @@ const absenceRow = (absence) =>
  * @param {import("./shapes.js").Version[]} versions
  */
 function describeAuthors(versions) {
-  const people = new Set(versions.map((version) => authorName(version) ?? nodeOf(version)));
-  const nodes = new Set(versions.map(nodeOf));
+  const people = new Set(versions.map((version) => authorName(version) ?? versionNodeName(version)));
+  const nodes = new Set(versions.map(versionNodeName));
   if (people.size > 1) return t`modified by ${formatList([...people])}`;
   return nodes.size > 1 ? t`modified on ${formatList([...nodes])}` : t`modified twice by ${[...people][0]}`;
 }

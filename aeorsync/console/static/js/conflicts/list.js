@@ -7,7 +7,7 @@ import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
 import { visible } from "../files/names.js";
-import { nodeOf, authorName } from "./names.js";
+import { versionNodeName, authorName } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
@@ -17,7 +17,7 @@ const MAX_AUTHOR_OPTIONS = 4;
 /** The scroll position, restored when the next conflict is opened. */
 let savedScrollTop = 0;
 
-const authorOrNodeName = (/** @type {Version} */ version) => authorName(version) ?? nodeOf(version);
+const authorOrNodeName = (/** @type {Version} */ version) => authorName(version) ?? versionNodeName(version);
 
 /**
  * @param {string} folder whose conflicts are shown; "" for all

@@ -24,7 +24,7 @@ export function authorName({ author }) {
 }
 
 /** @param {Version} version */
-export const nodeOf = (version) => recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
+export const versionNodeName = (version) => recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
 
 /** @param {Version} version */
 export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
@@ -40,9 +40,9 @@ export function namesOf(versions) {
     person(version) && origin && origin !== person(version) ? t`${person(version)} on ${origin}` : (person(version) ?? origin);
   const namingStrategies = [
     authorName,
-    (/** @type {Version} */ version) => person(version) ?? nodeOf(version),
+    (/** @type {Version} */ version) => person(version) ?? versionNodeName(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
-    (/** @type {Version} */ version) => on(version, nodeOf(version)),
+    (/** @type {Version} */ version) => on(version, versionNodeName(version)),
     (/** @type {Version} */ version) => t`the version from ${formatDate(timeOf(version))}`,
   ];
   for (const strategy of namingStrategies) {

@@ -6,7 +6,7 @@ import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { formatList, baseName, formatCount } from "../parts/words.js";
 import { visible } from "../files/names.js";
-import { startsWithProperName, namesOf, nodeOf } from "./names.js";
+import { startsWithProperName, namesOf, versionNodeName } from "./names.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
@@ -75,7 +75,7 @@ export async function keep(conflict, version) {
   recordResolution(
     version.deleted
       ? t`Deleted ${visible(baseName(path))}.`
-      : startsWithProperName(name) || name === nodeOf(version)
+      : startsWithProperName(name) || name === versionNodeName(version)
         ? t`Kept ${name}'s version of ${visible(baseName(path))}.`
         : t`Kept ${name} of ${visible(baseName(path))}.`,
     { [path]: done },
