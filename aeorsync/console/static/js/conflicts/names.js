@@ -27,7 +27,7 @@ export function authorName({ author }) {
 export const versionNodeName = (version) => recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
 
 /** @param {Version} version */
-export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
+export const versionTime = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
 
 /** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
 export const begun = (name) => (startsWithProperName(name) ? name : capitalize(name));
@@ -43,7 +43,7 @@ export function namesOf(versions) {
     (/** @type {Version} */ version) => person(version) ?? versionNodeName(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
     (/** @type {Version} */ version) => on(version, versionNodeName(version)),
-    (/** @type {Version} */ version) => t`the version from ${formatDate(timeOf(version))}`,
+    (/** @type {Version} */ version) => t`the version from ${formatDate(versionTime(version))}`,
   ];
   for (const strategy of namingStrategies) {
     const names = versions.map(strategy);
