@@ -30,7 +30,7 @@ export const versionNodeName = (version) => recordProperName(version.node_name) 
 export const versionTime = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
 
 /** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
-export const begun = (name) => (startsWithProperName(name) ? name : capitalize(name));
+export const capitalizeVersionName = (name) => (startsWithProperName(name) ? name : capitalize(name));
 
 /** @param {Version[]} versions @returns {string[]} a name for each */
 export function namesOf(versions) {

@@ -3,7 +3,7 @@ import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { baseName } from "../parts/words.js";
-import { begun } from "./names.js";
+import { capitalizeVersionName } from "./names.js";
 
 /** @typedef {{name: string, version: import("../shapes.js").Version}} Side */
 
@@ -16,7 +16,7 @@ export function pictures(path, sides) {
     const dimensions = h("small", null, "");
     const image = h("img", { src: version.href, alt: `${baseName(path)}, ${name}`, decoding: "async" });
     image.onload = () => (dimensions.textContent = `${image.naturalWidth} × ${image.naturalHeight}`);
-    const caption = h("figcaption", null, begun(name), " ", dimensions);
+    const caption = h("figcaption", null, capitalizeVersionName(name), " ", dimensions);
     return h("figure", { class: side ? "right" : "left" }, withPixelLimit(image), caption);
   });
   const line = h("input", {
@@ -31,8 +31,8 @@ export function pictures(path, sides) {
     "div",
     { class: "slider" },
     line,
-    h("span", null, begun(sides[0].name)),
-    h("span", null, begun(sides[1].name)),
+    h("span", null, capitalizeVersionName(sides[0].name)),
+    h("span", null, capitalizeVersionName(sides[1].name)),
   );
   const move = () => stage.style.setProperty("--line-at", `${line.value}%`);
   line.oninput = move;
