@@ -33,7 +33,7 @@ export const versionTime = (version) => (version.deleted ? version.updated_at : 
 export const capitalizeVersionName = (name) => (startsWithProperName(name) ? name : capitalize(name));
 
 /** @param {Version[]} versions @returns {string[]} a name for each */
-export function namesOf(versions) {
+export function distinctVersionNames(versions) {
   // "root" does not identify a person, since anyone may hold the root key.
   const person = (/** @type {Version} */ version) => (authorName(version) === "root" ? null : authorName(version));
   const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ origin) =>

@@ -6,7 +6,7 @@ import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { formatList, baseName, formatCount } from "../parts/words.js";
 import { visible } from "../files/names.js";
-import { startsWithProperName, namesOf, versionNodeName } from "./names.js";
+import { startsWithProperName, distinctVersionNames, versionNodeName } from "./names.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
@@ -71,7 +71,7 @@ function throwResolutionError(error, path) {
 export async function keep(conflict, version) {
   const { path, versions } = conflict;
   const { version: done } = await postResolution(conflict, { pick: version.id });
-  const name = namesOf(versions)[versions.indexOf(version)];
+  const name = distinctVersionNames(versions)[versions.indexOf(version)];
   recordResolution(
     version.deleted
       ? t`Deleted ${visible(baseName(path))}.`
