@@ -11,7 +11,7 @@ import { capitalizeVersionName } from "./names.js";
 let isOverlayMode = false;
 
 /** @param {string} path @param {Side[]} sides */
-export function pictures(path, sides) {
+export function compareImages(path, sides) {
   const figures = sides.map(({ name, version }, side) => {
     const dimensions = h("small", null, "");
     const image = h("img", { src: version.href, alt: `${baseName(path)}, ${name}`, decoding: "async" });
