@@ -12,7 +12,7 @@ const BINARY_TYPES = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|
  *
  * @param {Version} version @param {AbortSignal} signal
  */
-export async function textOf({ kind, deleted, size, content_type: type, href }, signal) {
+export async function fetchVersionText({ kind, deleted, size, content_type: type, href }, signal) {
   const isComparable = kind === "file" && !deleted && (size ?? 0) <= MAX_TEXT_BYTES && !BINARY_TYPES.test(type ?? "");
   return isComparable && href ? fetchText(href, signal) : null;
 }

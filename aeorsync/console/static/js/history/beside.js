@@ -1,7 +1,7 @@
 /** Compares a previous version with the current file. */
 import { compareMetadata } from "../conflicts/facts.js";
 import { compareImages } from "../conflicts/pictures.js";
-import { textOf } from "../conflicts/reading.js";
+import { fetchVersionText } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
 import { preview } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
@@ -32,7 +32,7 @@ export async function beside(path, old, now, signal) {
     { name: t`the current version`, version: other },
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return compareImages(path, sides);
-  const [before, after] = await Promise.all(sides.map(({ version }) => textOf(version, signal)));
+  const [before, after] = await Promise.all(sides.map(({ version }) => fetchVersionText(version, signal)));
   if (!before || !after) return compareMetadata(path, sides, signal);
   return textComparison({ name: sides[0].name, text: before }, { name: sides[1].name, text: after }, null, null);
 }
