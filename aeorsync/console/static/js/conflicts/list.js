@@ -8,7 +8,7 @@ import { t } from "../parts/texts.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";
-import { decisions, resolveMany, undo } from "./resolving.js";
+import { recentResolutions, resolveMany, undo } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 
@@ -109,8 +109,8 @@ export function conflictList(folder, link, onChanged, isPrivate) {
       );
       replaceContent(
         recentSection,
-        decisions.length > 0 && h("h2", null, t`Recently resolved`),
-        decisions
+        recentResolutions.length > 0 && h("h2", null, t`Recently resolved`),
+        recentResolutions
           .slice(0, MAX_RECENT_RESOLUTIONS)
           .map((decision) =>
             h(

@@ -12,7 +12,7 @@ import { startsWithProperName, distinctVersionNames, versionNodeName } from "./n
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
 
 /** Resolutions made in this window, newest first. @type {Resolution[]} */
-export const decisions = readSessionValue("decisions") ?? [];
+export const recentResolutions = readSessionValue("decisions") ?? [];
 
 /** Resolutions started by this page. Their events may arrive before the response. @type {Set<string>} */
 export const ours = new Set();
@@ -23,8 +23,8 @@ const MAX_PATHS_PER_REQUEST = 1000;
 function recordResolution(text, versions) {
   const resolution = { text, at: Date.now(), versions };
   if (!Object.keys(versions).length) return showNotice(text);
-  decisions.unshift(resolution);
-  writeSessionValue("decisions", decisions);
+  recentResolutions.unshift(resolution);
+  writeSessionValue("decisions", recentResolutions);
   showNotice(text, { label: t`Undo`, run: () => undo(resolution) });
 }
 
@@ -44,8 +44,8 @@ export async function undo(resolution) {
       if (left.length) throw new Error(`${formatCount(left.length, "file")} ${t`left unchanged`}: ${left[0].error}.`);
     }
   }
-  decisions.splice(decisions.indexOf(resolution), 1);
-  writeSessionValue("decisions", decisions);
+  recentResolutions.splice(recentResolutions.indexOf(resolution), 1);
+  writeSessionValue("decisions", recentResolutions);
   showNotice(paths.length === 1 ? t`${visible(baseName(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
