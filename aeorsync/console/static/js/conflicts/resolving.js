@@ -15,7 +15,7 @@ import { startsWithProperName, distinctVersionNames, versionNodeName } from "./n
 export const recentResolutions = readSessionValue("decisions") ?? [];
 
 /** Resolutions started by this page. Their events may arrive before the response. @type {Set<string>} */
-export const ours = new Set();
+export const locallyResolvedPaths = new Set();
 
 const MAX_PATHS_PER_REQUEST = 1000;
 
@@ -51,7 +51,7 @@ export async function undo(resolution) {
 
 /** @param {Conflict} conflict @param {object} json */
 function postResolution({ path, etag }, json) {
-  ours.add(path);
+  locallyResolvedPaths.add(path);
   const url = `/sync/conflicts${encodePath(path)}`;
   return requestJson("POST", url, { json, headers: { "If-Match": etag } }).catch((error) => throwResolutionError(error, path));
 }
@@ -62,7 +62,7 @@ function postResolution({ path, etag }, json) {
  * @param {unknown} error @param {string} path @returns {never}
  */
 function throwResolutionError(error, path) {
-  ours.delete(path);
+  locallyResolvedPaths.delete(path);
   const isOutdated = error instanceof ApiError && (error.status === 404 || error.status === 412);
   throw isOutdated ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
 }
@@ -96,7 +96,7 @@ export async function keepBoth(conflict) {
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
 export async function combine({ path, etag, versions }, bytes) {
   const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
-  ours.add(path);
+  locallyResolvedPaths.add(path);
   const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
   const stored = await response.json();
   const now = (await sendRequest("HEAD", fileUrl(path))).headers;
