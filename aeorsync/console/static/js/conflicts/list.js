@@ -8,7 +8,7 @@ import { t } from "../parts/texts.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
 import { visible } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";
-import { recentResolutions, resolveMany, undo } from "./resolving.js";
+import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 
@@ -117,7 +117,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
               "div",
               null,
               h("p", null, decision.text, h("small", null, relativeTime(decision.at))),
-              h("button", { class: "quiet strong", onclick: withBusyButton(() => undo(decision).finally(onChanged)) }, t`Undo`),
+              h("button", { class: "quiet strong", onclick: withBusyButton(() => undoResolution(decision).finally(onChanged)) }, t`Undo`),
             ),
           ),
       );

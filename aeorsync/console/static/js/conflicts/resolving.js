@@ -25,11 +25,11 @@ function recordResolution(text, versions) {
   if (!Object.keys(versions).length) return showNotice(text);
   recentResolutions.unshift(resolution);
   writeSessionValue("decisions", recentResolutions);
-  showNotice(text, { label: t`Undo`, run: () => undo(resolution) });
+  showNotice(text, { label: t`Undo`, run: () => undoResolution(resolution) });
 }
 
 /** @param {Resolution} resolution */
-export async function undo(resolution) {
+export async function undoResolution(resolution) {
   const paths = Object.entries(resolution.versions);
   if (paths.length === 1) {
     const [[path, version]] = paths;
