@@ -68,7 +68,7 @@ function throwResolutionError(error, path) {
 }
 
 /** @param {Conflict} conflict @param {Version} version */
-export async function keep(conflict, version) {
+export async function keepVersion(conflict, version) {
   const { path, versions } = conflict;
   const { version: done } = await postResolution(conflict, { pick: version.id });
   const name = distinctVersionNames(versions)[versions.indexOf(version)];
