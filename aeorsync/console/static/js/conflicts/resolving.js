@@ -94,7 +94,7 @@ export async function keepBoth(conflict) {
 }
 
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
-export async function combine({ path, etag, versions }, bytes) {
+export async function saveMergedText({ path, etag, versions }, bytes) {
   const headers = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   locallyResolvedPaths.add(path);
   const response = await sendRequest("PUT", fileUrl(path), { body: bytes, headers }).catch((error) => throwResolutionError(error, path));
