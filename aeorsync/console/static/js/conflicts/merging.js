@@ -1,20 +1,20 @@
 /**
  * Line-based three-way merge.
  *
- * @typedef {import("./texts.js").Text} Text
+ * @typedef {import("./texts.js").DecodedText} DecodedText
  * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Hunk
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
  * @typedef {"left" | "right" | "two"} HunkChoice what stays of a clash
  */
 import { commonSubsequence } from "./matching.js";
 
-/** @param {Text} left @param {Text} right @param {Text | null} base null where nobody has it any more @returns {Hunk[]} */
+/** @param {DecodedText} left @param {DecodedText} right @param {DecodedText | null} base null where nobody has it any more @returns {Hunk[]} */
 export function computeHunks(left, right, base) {
   const parts = base ? threeWayHunks(left.lines, right.lines, base.lines) : twoWayHunks(left.lines, right.lines);
   return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
 }
 
-/** The merged text. @param {Hunk[]} parts @param {Map<Hunk, HunkChoice>} picks @param {Text} left @param {Text} right @param {Text | null} base @returns {Text} */
+/** The merged text. @param {Hunk[]} parts @param {Map<Hunk, HunkChoice>} picks @param {DecodedText} left @param {DecodedText} right @param {DecodedText | null} base @returns {DecodedText} */
 export function applyMerge(parts, picks, left, right, base) {
   const lines = parts.flatMap((part) => {
     if (part.kind === "same") return part.base;
@@ -40,7 +40,7 @@ export function applyMerge(parts, picks, left, right, base) {
 /**
  * Merges all versions into one text. Returns null if any changes overlap.
  *
- * @param {Text[]} texts @param {Text | null} base @returns {Text | null}
+ * @param {DecodedText[]} texts @param {DecodedText | null} base @returns {DecodedText | null}
  */
 export function mergeAll([text, ...others], base) {
   for (const other of others) {
@@ -54,12 +54,12 @@ export function mergeAll([text, ...others], base) {
 /**
  * Whether two texts have compatible encodings. This cannot be determined for an unknown encoding.
  *
- * @param {Text} left @param {Text} right
+ * @param {DecodedText} left @param {DecodedText} right
  */
 export const haveCompatibleEncodings = (left, right) =>
   left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isEitherAscii(left, right);
 
-/** @param {Text} left @param {Text} right */
+/** @param {DecodedText} left @param {DecodedText} right */
 const isEitherAscii = (left, right) => [left, right].some(({ charset }) => charset === "ascii");
 
 /**

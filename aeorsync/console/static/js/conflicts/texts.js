@@ -4,7 +4,7 @@
  *
  * @typedef {"ascii" | "utf-8" | "utf-16le" | "utf-16be" | "8-bit"} Charset
  *   `ascii` is also all the others but UTF-16; of `8-bit` nobody knows which letters are meant
- * @typedef {object} Text
+ * @typedef {object} DecodedText
  * @property {string[]} lines without the line end, unless it is another than most lines have
  * @property {Charset} charset
  * @property {boolean} isMarked whether a byte-order mark comes first
@@ -24,7 +24,7 @@ const LINE_ENDINGS = ["\n", "\r\n", "\r"];
 /**
  * Returns null if the bytes are not text or cannot be re-encoded exactly.
  *
- * @param {Uint8Array} bytes @returns {Text | null}
+ * @param {Uint8Array} bytes @returns {DecodedText | null}
  */
 export function readText(bytes) {
   const mark = BYTE_ORDER_MARKS.find(([, first]) => first.every((byte, at) => bytes[at] === byte));
@@ -37,7 +37,7 @@ export function readText(bytes) {
   return roundTrip.length === bytes.length && roundTrip.every((byte, at) => byte === bytes[at]) ? text : null;
 }
 
-/** @param {Text} text @returns {Uint8Array<ArrayBuffer>} */
+/** @param {DecodedText} text @returns {Uint8Array<ArrayBuffer>} */
 export function writeText({ lines, charset, isMarked: hasBom, end, isClosed: hasFinalNewline }) {
   const last = lines.length - 1;
   const content = lines.map((line, at) => (hasEnd(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
