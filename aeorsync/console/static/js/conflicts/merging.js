@@ -22,13 +22,13 @@ export function applyMerge(parts, picks, left, right, base) {
     if (pick === "two") return [...part.left, ...part.right];
     return pick === "right" ? part.right : part.left;
   });
-  const [a, b] = [left, right].map(({ charset, isMarked: hasBom }) => ({ charset, isMarked: hasBom }));
+  const [a, b] = [left, right].map(({ charset, hasBom }) => ({ charset, isMarked: hasBom }));
   const isPlain = (/** @type {typeof a} */ form) => form.charset === "ascii";
   const form = isPlain(a)
     ? b
     : isPlain(b)
       ? a
-      : preferChanged(a, b, base && { charset: base.charset, isMarked: base.isMarked });
+      : preferChanged(a, b, base && { charset: base.charset, isMarked: base.hasBom });
   return {
     ...form,
     lines,
