@@ -33,7 +33,7 @@ export function applyMerge(parts, picks, left, right, base) {
     ...form,
     lines,
     end: preferChanged(left.end, right.end, base && base.end),
-    isClosed: preferChanged(left.isClosed, right.isClosed, base && base.isClosed),
+    hasFinalNewline: preferChanged(left.hasFinalNewline, right.hasFinalNewline, base && base.hasFinalNewline),
   };
 }
 

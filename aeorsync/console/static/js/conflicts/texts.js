@@ -9,7 +9,7 @@
  * @property {Charset} charset
  * @property {boolean} hasBom whether a byte-order mark comes first
  * @property {string} end how lines end
- * @property {boolean} isClosed whether the last line ends, too
+ * @property {boolean} hasFinalNewline whether the last line ends, too
  */
 
 const BYTE_ORDER_MARKS = /** @type {[Charset, number[]][]} */ ([
@@ -38,7 +38,7 @@ export function readText(bytes) {
 }
 
 /** @param {DecodedText} text @returns {Uint8Array<ArrayBuffer>} */
-export function writeText({ lines, charset, hasBom, end, isClosed: hasFinalNewline }) {
+export function writeText({ lines, charset, hasBom, end, hasFinalNewline }) {
   const last = lines.length - 1;
   const content = lines.map((line, at) => (hasEnd(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
   const mark = hasBom ? (BYTE_ORDER_MARKS.find(([name]) => name === charset)?.[1] ?? []) : [];
