@@ -1,6 +1,6 @@
 /** Fetches the contents of text versions. */
 import { sendRequest } from "../parts/api.js";
-import { readText } from "./texts.js";
+import { bytesToText } from "./texts.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
 
@@ -19,4 +19,4 @@ export async function fetchVersionText({ kind, deleted, size, content_type: type
 
 /** @param {string} href @param {AbortSignal} signal */
 export const fetchText = async (href, signal) =>
-  readText(new Uint8Array(await (await sendRequest("GET", href, { signal })).arrayBuffer()));
+  bytesToText(new Uint8Array(await (await sendRequest("GET", href, { signal })).arrayBuffer()));

@@ -26,7 +26,7 @@ const LINE_ENDINGS = ["\n", "\r\n", "\r"];
  *
  * @param {Uint8Array} bytes @returns {DecodedText | null}
  */
-export function readText(bytes) {
+export function bytesToText(bytes) {
   const mark = BYTE_ORDER_MARKS.find(([, first]) => first.every((byte, at) => bytes[at] === byte));
   const body = mark ? bytes.subarray(mark[1].length) : bytes;
   const charset = mark?.[0] ?? detectCharset(body);
