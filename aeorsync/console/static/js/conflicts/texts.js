@@ -33,12 +33,12 @@ export function bytesToText(bytes) {
   const content = decodeStrictly(body, charset);
   if (content === null || content.includes("\0")) return null;
   const text = { ...splitLines(content), charset, isMarked: !!mark };
-  const roundTrip = writeText(text);
+  const roundTrip = textToBytes(text);
   return roundTrip.length === bytes.length && roundTrip.every((byte, at) => byte === bytes[at]) ? text : null;
 }
 
 /** @param {DecodedText} text @returns {Uint8Array<ArrayBuffer>} */
-export function writeText({ lines, charset, hasBom, end, hasFinalNewline }) {
+export function textToBytes({ lines, charset, hasBom, end, hasFinalNewline }) {
   const last = lines.length - 1;
   const content = lines.map((line, at) => (hasEnd(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
   const mark = hasBom ? (BYTE_ORDER_MARKS.find(([name]) => name === charset)?.[1] ?? []) : [];
