@@ -40,7 +40,7 @@ export function bytesToText(bytes) {
 /** @param {DecodedText} text @returns {Uint8Array<ArrayBuffer>} */
 export function textToBytes({ lines, charset, hasBom, end, hasFinalNewline }) {
   const last = lines.length - 1;
-  const content = lines.map((line, at) => (hasEnd(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
+  const content = lines.map((line, at) => (hasLineEnding(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
   const mark = hasBom ? (BYTE_ORDER_MARKS.find(([name]) => name === charset)?.[1] ?? []) : [];
   const body = encodeString(content, charset);
   const bytes = new Uint8Array(mark.length + body.length);
@@ -50,7 +50,7 @@ export function textToBytes({ lines, charset, hasBom, end, hasFinalNewline }) {
 }
 
 /** Whether a line includes its own line ending. @param {string} line */
-export const hasEnd = (line) => /[\r\n]$/.test(line);
+export const hasLineEnding = (line) => /[\r\n]$/.test(line);
 
 /** @param {Uint8Array} bytes @returns {Charset} */
 function detectCharset(bytes) {
@@ -90,7 +90,7 @@ function splitLines(content) {
   const unix = pieces.filter((line) => line.endsWith("\n")).length - windows;
   const end = windows + unix === 0 && content.includes("\r") ? "\r" : windows > unix ? "\r\n" : "\n";
   const all = end === "\r" ? (content.match(/[^\r]*\r|[^\r]+$/g) ?? []) : pieces;
-  const hasFinalNewline = !all.length || hasEnd(all[all.length - 1]);
+  const hasFinalNewline = !all.length || hasLineEnding(all[all.length - 1]);
   return { lines: all.map((line) => (lineEndingOf(line) === end ? line.slice(0, -end.length) : line)), end, hasFinalNewline };
 }
 
