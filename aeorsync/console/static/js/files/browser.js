@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, may, moveAway, remove, rename, restoreFrom } from "./actions.js";
+import { copyLink, download, hasPermission, moveAway, remove, rename, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -68,7 +68,7 @@ export function browse(bar, container, current, signal) {
   const selectionMenuItems = (/** @type {Entry} */ entry) =>
     selection.has(entry) && selection.size > 1 && !selection.isBusy ? choicesOfMany(selection, snapshot) : menuItems(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
-    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => may(one, "u") && !isSign(one)) && carry(event, affectedEntries(entry));
+    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isSign(one)) && carry(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
@@ -91,12 +91,12 @@ export function browse(bar, container, current, signal) {
       }),
     press: (event, entry) => {
       const targets = () => (selection.size ? selection.entries : [entry]);
-      const canDelete = () => !snapshot && !selection.isBusy && targets().every((one) => may(one, "d"));
+      const canDelete = () => !snapshot && !selection.isBusy && targets().every((one) => hasPermission(one, "d"));
       const keyActions = /** @type {Record<string, () => unknown>} */ ({
         Enter: () => open(entry),
         " ": () => selection.pick(entry, event.shiftKey),
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
-        F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
+        F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
         Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(showError), clear()),
       });
@@ -129,7 +129,7 @@ export function browse(bar, container, current, signal) {
     const known = listing.known();
     const files = known.filter(({ entry_type: type }) => type !== 3);
     rows.view.classList.toggle("pictures", 2 * files.filter(isPicture).length > files.length);
-    const canAdd = !known.length || known.some((entry) => may(entry, "c"));
+    const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
     toolbar(bar, { path, snapshot, found: searchQuery, chosen: selection, listing, mayAdd: canAdd, link });
     selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;
     selectAllBox.indeterminate = selection.size > 0 && !selectAllBox.checked;
@@ -268,10 +268,10 @@ function entryMenuItems(entry, snapshot, open, link) {
     },
     isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyLink(entry) },
-    isPlain && may(entry, "u") && { label: t`Rename`, icon: "file", action: () => rename(entry) },
-    isPlain && may(entry, "u") && { label: t`Move`, icon: "files", action: () => moveAway([entry]) },
+    isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => rename(entry) },
+    isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => moveAway([entry]) },
     !snapshot &&
-      may(entry, "d") && {
+      hasPermission(entry, "d") && {
         label: t`Delete`,
         icon: "trash",
         danger: true,

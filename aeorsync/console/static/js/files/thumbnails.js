@@ -5,7 +5,7 @@
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { THUMBNAIL_DATABASE } from "../session.js";
-import { may } from "./actions.js";
+import { hasPermission } from "./actions.js";
 import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
@@ -28,7 +28,7 @@ let timer = 0;
 
 /** @param {Entry} entry */
 export const isPicture = (entry) =>
-  entry.entry_type === 2 && entry.size > 0 && entry.content_type.startsWith("image/") && may(entry, "r");
+  entry.entry_type === 2 && entry.size > 0 && entry.content_type.startsWith("image/") && hasPermission(entry, "r");
 
 /**
  * Replaces a file's icon with its thumbnail, if it has one.

@@ -1,5 +1,5 @@
 /** Searches existing and deleted files by part of their name, and lists their versions near a date. */
-import { may } from "../files/actions.js";
+import { hasPermission } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
 import { getJson } from "../parts/api.js";
@@ -137,7 +137,7 @@ async function versionsNearDay(entry, day, signal) {
   const all = now ? [now, ...previousVersions] : previousVersions;
   const distance = (/** @type {Old} */ { written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);
-  const canWrite = "deleted_at" in entry || may(entry, "u");
+  const canWrite = "deleted_at" in entry || hasPermission(entry, "u");
   const rows = all.filter((old) => near.includes(old)).map((old) => versionRow(path, old, canWrite));
   const rest = all.length - rows.length;
   return h(
