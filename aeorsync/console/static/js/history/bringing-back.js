@@ -1,5 +1,5 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
-import { forbidden } from "../files/actions.js";
+import { explainForbiddenWrite } from "../files/actions.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -53,7 +53,7 @@ export async function bringBack(path, old) {
   const { now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
-    Promise.reject(currentSession().is_root ? error : forbidden(error)),
+    Promise.reject(currentSession().is_root ? error : explainForbiddenWrite(error)),
   );
   if (!changed) return showNotice(t`${baseName(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };

@@ -1,5 +1,5 @@
 /** Point-in-time restore of a file, a folder or all files, with preview and undo. */
-import { forbidden } from "../files/actions.js";
+import { explainForbiddenWrite } from "../files/actions.js";
 import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
@@ -26,7 +26,7 @@ const CHANGE_LABELS = { back: t`will be restored`, older: t`will be reverted`, g
 /** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<RestoreResult>} */
 const postRestore = (path, json) =>
   requestJson("POST", `/versions/restore${encodePath(path)}`, { json }).catch((error) =>
-    Promise.reject(currentSession().is_root || json.dry_run ? error : forbidden(error)),
+    Promise.reject(currentSession().is_root || json.dry_run ? error : explainForbiddenWrite(error)),
   );
 
 /** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */

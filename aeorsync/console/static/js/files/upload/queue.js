@@ -4,7 +4,7 @@
  */
 import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
-import { forbidden } from "../actions.js";
+import { explainForbiddenWrite } from "../actions.js";
 import { SMALL } from "./cutter.js";
 import { deliver } from "./sending.js";
 
@@ -132,7 +132,7 @@ export class Queue {
       // A rejected file must not block the rest of its batch. Chunks already sent remain on the node.
       if (batch.files.length + batch.folders.length > 1) return this.#splitBatch(batch);
       batch.state = "failed";
-      batch.problem = String(/** @type {Error} */ (forbidden(error)).message);
+      batch.problem = String(/** @type {Error} */ (explainForbiddenWrite(error)).message);
     }
   }
 
