@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, hasPermission, moveAway, remove, rename, restoreFrom } from "./actions.js";
+import { copyLink, download, hasPermission, moveAway, remove, openRenameDialog, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -96,7 +96,7 @@ export function browse(bar, container, current, signal) {
         Enter: () => open(entry),
         " ": () => selection.pick(entry, event.shiftKey),
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
-        F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && rename(entry, refocusAfterRename),
+        F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && openRenameDialog(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
         Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(showError), clear()),
       });
@@ -268,7 +268,7 @@ function entryMenuItems(entry, snapshot, open, link) {
     },
     isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyLink(entry) },
-    isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => rename(entry) },
+    isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => openRenameDialog(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => moveAway([entry]) },
     !snapshot &&
       hasPermission(entry, "d") && {
