@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, hasPermission, moveAway, remove, openRenameDialog, restoreFrom } from "./actions.js";
+import { copyLink, download, hasPermission, openMoveDialog, remove, openRenameDialog, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -269,7 +269,7 @@ function entryMenuItems(entry, snapshot, open, link) {
     isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyLink(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => openRenameDialog(entry) },
-    isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => moveAway([entry]) },
+    isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => openMoveDialog([entry]) },
     !snapshot &&
       hasPermission(entry, "d") && {
         label: t`Delete`,
