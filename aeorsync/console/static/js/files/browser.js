@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, hasPermission, openMoveDialog, remove, openRenameDialog, restoreFrom } from "./actions.js";
+import { copyLink, download, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -98,7 +98,7 @@ export function browse(bar, container, current, signal) {
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
         F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && openRenameDialog(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
-        Delete: () => !event.repeat && canDelete() && (remove(targets()).catch(showError), clear()),
+        Delete: () => !event.repeat && canDelete() && (deleteEntries(targets()).catch(showError), clear()),
       });
       const keyAction = keyActions[event.key];
       if (keyAction) keyAction();
@@ -275,7 +275,7 @@ function entryMenuItems(entry, snapshot, open, link) {
         label: t`Delete`,
         icon: "trash",
         danger: true,
-        action: () => remove([entry]),
+        action: () => deleteEntries([entry]),
       },
   ];
   return menuItems.filter((choice) => choice !== false);
