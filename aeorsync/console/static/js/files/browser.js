@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFrom } from "./actions.js";
+import { copyLink, download, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -259,7 +259,7 @@ function entryMenuItems(entry, snapshot, open, link) {
       currentSession().is_root && {
         label: t`Restore`,
         icon: "undo",
-        action: () => restoreFrom([entry], snapshot),
+        action: () => restoreFromSnapshot([entry], snapshot),
       },
     isPlain && {
       label: t`History`,
