@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, download, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
+import { copyLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -254,7 +254,7 @@ function entryMenuItems(entry, snapshot, open, link) {
   const menuItems = [
     { label: t`Open`, icon: "next", action: open },
     isFolder && { label: t`Details`, icon: "file", action: details },
-    { label: t`Download`, icon: "download", action: () => download([entry], snapshot) },
+    { label: t`Download`, icon: "download", action: () => downloadEntries([entry], snapshot) },
     !!snapshot &&
       currentSession().is_root && {
         label: t`Restore`,

@@ -5,7 +5,7 @@ import { requireElement, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { download } from "./actions.js";
+import { downloadEntries } from "./actions.js";
 import { visible } from "./names.js";
 import { withPixelLimit } from "./pixel-limit.js";
 import { isPicture } from "./thumbnails.js";
@@ -22,7 +22,7 @@ export function showPictures(entry, listing, onClosed) {
   const arrow = (/** @type {"back" | "next"} */ direction, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
     h("button", { class: `only-icon ${direction}`, "aria-label": label, onclick: () => navigate(step) }, icon(direction));
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
-  const save = () => download([entry], snapshot).catch(showError);
+  const save = () => downloadEntries([entry], snapshot).catch(showError);
   const dialog = openDialog("", () => [stage, ...arrows], { onclose: () => onClosed(entry) });
   const title = requireElement("h2", dialog);
   dialog.classList.add("viewer");
