@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
-import { copyLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
+import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
@@ -267,7 +267,7 @@ function entryMenuItems(entry, snapshot, open, link) {
       action: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
     },
     isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
-    !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyLink(entry) },
+    !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyConsoleLink(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => openRenameDialog(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => openMoveDialog([entry]) },
     !snapshot &&
