@@ -46,7 +46,7 @@ const MAX_VISITED_LISTINGS = 10;
 let shouldRestoreFocus = false;
 
 /** @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {AbortSignal} signal */
-export function browse(bar, container, current, signal) {
+export function showFileBrowser(bar, container, current, signal) {
   const { path, snapshot, searchQuery, link } = current;
   const { listing, spot } = getOrCreateListing(current, () => onLoaded(), signal);
   const hrefOf = (/** @type {Entry} */ entry) =>
