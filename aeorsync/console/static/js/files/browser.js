@@ -187,7 +187,7 @@ export function showFileBrowser(bar, container, current, signal) {
  *
  * @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {string} root @param {AbortSignal} signal
  */
-export function showStore(bar, container, current, root, signal) {
+export function showPrivateStore(bar, container, current, root, signal) {
   replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: storeOf(root) })));
   replaceContent(container, privateFolder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
