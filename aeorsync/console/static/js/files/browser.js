@@ -8,7 +8,7 @@ import { parentPath, baseName } from "../parts/words.js";
 import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
-import { Chosen } from "./choosing.js";
+import { FileSelection } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { printWhole } from "./printing.js";
@@ -53,7 +53,7 @@ export function showFileBrowser(bar, container, current, signal) {
     entry.entry_type === 3 ? link(entry.path) : link(path, { show: searchQuery ? entry.path : entry.name, find: searchQuery });
   const open = (/** @type {Entry} */ entry) => (location.hash = hrefOf(entry));
 
-  const selection = new Chosen(listing, () => update());
+  const selection = new FileSelection(listing, () => update());
   const { clear } = selection;
 
   /** Keep the focus on a renamed file at its new position. @param {string} path */

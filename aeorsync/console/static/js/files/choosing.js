@@ -3,7 +3,7 @@ import { showError } from "../parts/notices.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
-export class Chosen {
+export class FileSelection {
   /** @type {Map<string, Entry>} */
   #entries = new Map();
   /** The anchor of a range selection. @type {{path: string, place: number} | null} */
