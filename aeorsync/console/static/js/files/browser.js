@@ -86,7 +86,7 @@ export function showFileBrowser(bar, container, current, signal) {
         isShown: !!entry && current.shown === entry.path,
         withFolder: !!searchQuery,
         href: entry ? hrefOf(entry) : "",
-        choose: selection.pick,
+        choose: selection.toggle,
         ...{ snapshot, choices: menuItems, choicesOfAll: selectionMenuItems, enlarge, drag },
       }),
     press: (event, entry) => {
@@ -94,7 +94,7 @@ export function showFileBrowser(bar, container, current, signal) {
       const canDelete = () => !snapshot && !selection.isBusy && targets().every((one) => hasPermission(one, "d"));
       const keyActions = /** @type {Record<string, () => unknown>} */ ({
         Enter: () => open(entry),
-        " ": () => selection.pick(entry, event.shiftKey),
+        " ": () => selection.toggle(entry, event.shiftKey),
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
         F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && openRenameDialog(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.

@@ -37,7 +37,7 @@ export class FileSelection {
   has = ({ path }) => this.#entries.has(path);
 
   /** Toggles one entry, or selects the range from the anchor to that entry. @param {Entry} entry @param {boolean} isRange */
-  pick = (entry, isRange) => {
+  toggle = (entry, isRange) => {
     const position = { path: entry.path, place: this.listing.placeOf(entry.path) };
     if (isRange && this.#anchor) this.#add(this.listing.between(this.#anchor, position));
     else if (!this.#entries.delete(entry.path)) this.#entries.set(entry.path, entry);
