@@ -112,7 +112,7 @@ export function showFileBrowser(bar, container, current, signal) {
     const isInText = event.target instanceof Element && event.target.closest("[type=search], dialog, .details");
     if (!isAll || isInText) return;
     event.preventDefault();
-    selection.all();
+    selection.selectAll();
   };
   addEventListener("keydown", handleSelectAllKey, { signal });
 
@@ -137,7 +137,7 @@ export function showFileBrowser(bar, container, current, signal) {
     rows.update(true);
   };
   const emptyArea = document.createElement("div");
-  const toggleAll = () => (selectAllBox.checked ? selection.all() : clear());
+  const toggleAll = () => (selectAllBox.checked ? selection.selectAll() : clear());
   const selectAllBox = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: toggleAll });
   const onSortChanged = () => {
     localStorage.setItem("order", `${order.sort} ${order.order}`);
