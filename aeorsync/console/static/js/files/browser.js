@@ -118,7 +118,7 @@ export function showFileBrowser(bar, container, current, signal) {
 
   const onLoaded = () => {
     const known = new Set(listing.isWhole ? listing.known().map((entry) => entry.path) : []);
-    if (listing.isWhole) selection.drop(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
+    if (listing.isWhole) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
@@ -164,7 +164,7 @@ export function showFileBrowser(bar, container, current, signal) {
     if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
     if (nodeEvent.type === "entries_deleted") {
       const deletedPaths = nodeEvent.payload.entries.map((/** @type {Entry} */ entry) => entry.path);
-      selection.drop(deletedPaths);
+      selection.deselect(deletedPaths);
       listing.drop(new Set(deletedPaths));
     }
     if (timer) return;

@@ -55,7 +55,7 @@ export class FileSelection {
   };
 
   /** Deselects entries that no longer exist. @param {string[]} paths */
-  drop(paths) {
+  deselect(paths) {
     for (const path of paths) this.#entries.delete(path);
   }
 
