@@ -26,7 +26,7 @@ const windowsInstructions = (url) =>
     : t`Windows does not send passwords without HTTPS. Start this node with --tls auto first.`;
 
 /** @param {string} path */
-export function showConnect(path) {
+export function openWebDavDialog(path) {
   const base = currentSession().node_url || location.origin;
   const url = `${base}/dav${path === "/" ? "" : encodePath(path)}/`;
   const container = h("div", { class: "stack" });
