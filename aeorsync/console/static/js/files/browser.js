@@ -9,7 +9,7 @@ import { historyLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { FileSelection } from "./choosing.js";
-import { carry } from "./dropping.js";
+import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { printWhole } from "./printing.js";
 import { isSign, isSignAt, privateFolder, storeOf } from "./private.js";
@@ -68,7 +68,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const selectionMenuItems = (/** @type {Entry} */ entry) =>
     selection.has(entry) && selection.size > 1 && !selection.isBusy ? choicesOfMany(selection, snapshot) : menuItems(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
-    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isSign(one)) && carry(event, affectedEntries(entry));
+    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isSign(one)) && startRowDrag(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
