@@ -7,7 +7,7 @@ import { formatNumber } from "../parts/words.js";
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
 const DEFAULT_CONCURRENCY = 4;
 /** Maximum changes per batch, small enough for Stop to take effect within a second. */
-export const BATCH = 500;
+export const MAX_BATCH_CHANGES = 500;
 /** Maximum total path length per batch, which bounds the request size. */
 const MAX_BATCH_PATH_LENGTH = 150_000;
 
