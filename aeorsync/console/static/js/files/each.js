@@ -22,7 +22,7 @@ const MAX_BATCH_PATH_LENGTH = 150_000;
 let pendingBatch = null;
 
 /** Applies a change, batched with others requested at the same time. @param {Change} change */
-export async function change(change) {
+export async function applyBatchedChange(change) {
   if (!pendingBatch || pendingBatch.text > MAX_BATCH_PATH_LENGTH) {
     /** @type {Change[]} */
     const changes = [];
