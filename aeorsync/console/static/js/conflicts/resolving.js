@@ -1,5 +1,5 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
-import { each } from "../files/each.js";
+import { runForEach } from "../files/each.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -109,7 +109,7 @@ export async function resolveMany(conflicts, choose) {
   /** @type {Record<string, string>} */
   const versions = {};
   // A bulk request carries no ETags, so it would discard versions that the user has not seen.
-  const done = await each(conflicts, async (conflict) => {
+  const done = await runForEach(conflicts, async (conflict) => {
     const choice = choose(conflict);
     const { version } = await postResolution(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });
     versions[conflict.path] = version;

@@ -48,7 +48,7 @@ export async function applyBatchedChange(change) {
  * @param {number} [concurrency] `BATCH` for work that is a `change`
  * @returns {Promise<T[]>} what was done
  */
-export async function each(items, work, concurrency = DEFAULT_CONCURRENCY) {
+export async function runForEach(items, work, concurrency = DEFAULT_CONCURRENCY) {
   if (items.length === 1) return (await work(items[0]), items);
   /** @type {T[]} */
   const done = [];

@@ -1,5 +1,5 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
-import { each } from "../files/each.js";
+import { runForEach } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
@@ -57,7 +57,7 @@ export async function undoSnapshotRestore(id, changed, skippedPrivate) {
     }
     after = next;
   }
-  const done = await each(changed, ([path, name]) =>
+  const done = await runForEach(changed, ([path, name]) =>
     path === "/"
       ? requestJson("POST", "/versions/restore", { json: { name } })
       : requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { snapshot: name } }),

@@ -5,7 +5,7 @@ import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { offerUndo } from "../../parts/undo.js";
 import { baseName, formatCount } from "../../parts/words.js";
-import { each } from "../each.js";
+import { runForEach } from "../each.js";
 
 /** @typedef {{path: string, version: string, hash: string}} Replaced `version`: what was written; `hash`: of what was there */
 
@@ -29,7 +29,7 @@ const describeFiles = (files) => (files.length === 1 ? baseName(files[0].path) :
 
 /** @param {import("../../history/bringing-back.js").Change[]} changes */
 export async function restoreReplacedFiles(changes) {
-  const restored = await each(changes, takeBack);
+  const restored = await runForEach(changes, takeBack);
   if (restored.length === 1) showNotice(t`Restored the previous version of ${describeFiles(restored)}.`);
   else if (restored.length) showNotice(t`Restored the previous versions of ${describeFiles(restored)}.`);
 }
