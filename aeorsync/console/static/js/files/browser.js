@@ -33,7 +33,7 @@ import { showPictures } from "./viewer.js";
 
 /** The sort order last selected in this browser. */
 const [savedSort, savedDirection] = (localStorage.getItem("order") ?? "").split(" ");
-/** @type {import("./listing.js").Order} */
+/** @type {import("./listing.js").SortOrder} */
 const order = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort : "name", order: savedDirection === "desc" ? savedDirection : "asc" };
 /**
  * Saved list positions, restored when the user navigates back.
