@@ -169,7 +169,7 @@ export function showFileBrowser(bar, container, current, signal) {
     }
     if (timer) return;
     // The node is slow to sort a large folder, so reload it less often during frequent changes.
-    const delayMs = last + 4 * listing.took - performance.now();
+    const delayMs = last + 4 * listing.slowestPageMs - performance.now();
     timer = setTimeout(
       () => {
         [timer, last] = [0, performance.now()];
