@@ -117,8 +117,8 @@ export function showFileBrowser(bar, container, current, signal) {
   addEventListener("keydown", handleSelectAllKey, { signal });
 
   const onLoaded = () => {
-    const known = new Set(listing.isWhole ? listing.known().map((entry) => entry.path) : []);
-    if (listing.isWhole) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
+    const known = new Set(listing.isFullyLoaded ? listing.known().map((entry) => entry.path) : []);
+    if (listing.isFullyLoaded) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
