@@ -119,11 +119,11 @@ export function showFileBrowser(bar, container, current, signal) {
   const onLoaded = () => {
     const known = new Set(listing.isFullyLoaded ? listing.known().map((entry) => entry.path) : []);
     if (listing.isFullyLoaded) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
-    replaceContent(emptyArea, listing.total === 0 && (listing.isGone && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
+    replaceContent(emptyArea, listing.total === 0 && (listing.isMissing && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
     const redirectToMarker = () => !signal.aborted && location.replace(link(parentPath(path), { show: baseName(path) }));
-    if (listing.isGone && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
+    if (listing.isMissing && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
     const known = listing.known();
