@@ -228,7 +228,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */
-const emptyListingView = ({ searchQuery, snapshot }, { isInTexts: isSearchingContents, indexed }) =>
+const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, indexed }) =>
   searchQuery
     ? emptyState(
         "search",
