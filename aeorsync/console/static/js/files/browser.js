@@ -158,7 +158,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const load = () => listing.load().then(restoreFocus, showError);
   load();
   // The first search makes the node index all file contents.
-  repeatWhileVisible(3000, signal, () => searchQuery && listing.indexed < 1 && load());
+  repeatWhileVisible(3000, signal, () => searchQuery && listing.indexedFraction < 1 && load());
   let [timer, last] = [0, -Infinity];
   subscribeToEvents(signal, (nodeEvent) => {
     if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
@@ -228,7 +228,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */
-const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, indexed }) =>
+const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, indexedFraction: indexed }) =>
   searchQuery
     ? emptyState(
         "search",
