@@ -202,7 +202,7 @@ function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
     spot: { top: 0, current: 0 },
   };
   now.listing.signal = signal;
-  now.listing.arrived = onLoaded;
+  now.listing.onLoaded = onLoaded;
   visitedListings.delete(key);
   visitedListings.set(key, now);
   if (visitedListings.size > MAX_VISITED_LISTINGS) visitedListings.delete([...visitedListings.keys()][0]);
