@@ -14,7 +14,7 @@ export function printWhole(container, listing, signal) {
       const shown = visible(listing.name ? path : name);
       return type === 3 ? [`${shown}/`, "", ""] : [shown, formatAbsoluteTime(mtime), formatSize(bytes)];
     });
-    const isIncomplete = listing.isOpen || entries.length < listing.length;
+    const isIncomplete = listing.hasMore || entries.length < listing.length;
     paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
     if (isIncomplete) paper.prepend(h("p", null, t`This list is incomplete. Only ${formatNumber(entries.length)} rows were loaded.`));
     container.append(paper);
