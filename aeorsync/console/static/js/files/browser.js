@@ -165,7 +165,7 @@ export function showFileBrowser(bar, container, current, signal) {
     if (nodeEvent.type === "entries_deleted") {
       const deletedPaths = nodeEvent.payload.entries.map((/** @type {Entry} */ entry) => entry.path);
       selection.deselect(deletedPaths);
-      listing.drop(new Set(deletedPaths));
+      listing.removeFromResults(new Set(deletedPaths));
     }
     if (timer) return;
     // The node is slow to sort a large folder, so reload it less often during frequent changes.
