@@ -61,7 +61,7 @@ export function showFileBrowser(bar, container, current, signal) {
 
   const menuItems = (/** @type {Entry} */ entry) => {
     // The listed row also carries the permissions of a limited key.
-    const known = listing.known().find(({ path: other }) => other === entry.path) ?? entry;
+    const known = listing.loadedEntries().find(({ path: other }) => other === entry.path) ?? entry;
     return entryMenuItems(known, snapshot, () => open(known), link);
   };
   const affectedEntries = (/** @type {Entry} */ entry) => (selection.has(entry) ? selection.entries : [entry]);
@@ -117,7 +117,7 @@ export function showFileBrowser(bar, container, current, signal) {
   addEventListener("keydown", handleSelectAllKey, { signal });
 
   const onLoaded = () => {
-    const known = new Set(listing.isFullyLoaded ? listing.known().map((entry) => entry.path) : []);
+    const known = new Set(listing.isFullyLoaded ? listing.loadedEntries().map((entry) => entry.path) : []);
     if (listing.isFullyLoaded) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     replaceContent(emptyArea, listing.total === 0 && (listing.isMissing && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
     update();
@@ -126,7 +126,7 @@ export function showFileBrowser(bar, container, current, signal) {
     if (listing.isMissing && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
-    const known = listing.known();
+    const known = listing.loadedEntries();
     const files = known.filter(({ entry_type: type }) => type !== 3);
     rows.view.classList.toggle("pictures", 2 * files.filter(isPicture).length > files.length);
     const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
