@@ -45,7 +45,7 @@ export class FileSelection {
     this.onChanged();
   };
 
-  selectAll = () => (this.#add(this.listing.all()), this.onChanged());
+  selectAll = () => (this.#add(this.listing.fetchAll()), this.onChanged());
 
   clear = () => {
     this.#entries.clear();
