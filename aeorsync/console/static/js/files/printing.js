@@ -9,7 +9,7 @@ import { visible } from "./names.js";
 export function printWhole(container, listing, signal) {
   const paper = h("div", { class: "paper" });
   const fill = () => {
-    const entries = listing.allAtOnce();
+    const entries = listing.fetchAllSync();
     const rows = entries.map(({ name, path, entry_type: type, mtime, size: bytes }) => {
       const shown = visible(listing.name ? path : name);
       return type === 3 ? [`${shown}/`, "", ""] : [shown, formatAbsoluteTime(mtime), formatSize(bytes)];
