@@ -8,7 +8,7 @@ import { formatConflictCount } from "./parts/waiting.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
 import { versionNodeName, authorName } from "./conflicts/names.js";
-import { visible } from "./files/names.js";
+import { displayName } from "./files/names.js";
 
 const MAX_SHOWN_CONFLICTS = 4;
 
@@ -60,7 +60,7 @@ function conflictRow({ path, versions }) {
     h(
       "a",
       { class: "grow", href },
-      h("strong", { class: "clip" }, visible(baseName(path))),
+      h("strong", { class: "clip" }, displayName(baseName(path))),
       h("small", { class: "clip" }, `${parentPath(path)} · ${describeAuthors(versions)}`),
     ),
     h("a", { class: "button", href, "data-key": path, "aria-label": label }, t`Compare`),

@@ -6,7 +6,7 @@ import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";
 import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";
 
@@ -99,7 +99,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
         folderSelect,
         h("option", { value: "", selected: !folder }, t`All folders (${formatNumber(items.length)})`),
         folders.map(([name, size]) =>
-          h("option", { value: name, selected: name === folder }, `${visible(name)} (${formatNumber(size)})`),
+          h("option", { value: name, selected: name === folder }, `${displayName(name)} (${formatNumber(size)})`),
         ),
       );
       replaceContent(
@@ -152,7 +152,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
     type: "checkbox",
     checked: isSelected,
     disabled: !choose,
-    "aria-label": t`Select ${visible(baseName(path))}`,
+    "aria-label": t`Select ${displayName(baseName(path))}`,
     "data-key": `box ${path}`,
     onchange: () => choose?.(path, box.checked),
   });
@@ -164,8 +164,8 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
     h(
       "a",
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
-      h("strong", { class: "clip" }, visible(baseName(path))),
-      h("small", { class: "clip" }, visible(parentPath(path))),
+      h("strong", { class: "clip" }, displayName(baseName(path))),
+      h("small", { class: "clip" }, displayName(parentPath(path))),
       h("small", { class: "clip" }, relativeTime(at), " · ", listed(people)),
     ),
     icon("next"),

@@ -5,7 +5,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { formatList, baseName, formatCount } from "../parts/words.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { startsWithProperName, distinctVersionNames, versionNodeName } from "./names.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
@@ -46,7 +46,7 @@ export async function undoResolution(resolution) {
   }
   recentResolutions.splice(recentResolutions.indexOf(resolution), 1);
   writeSessionValue("decisions", recentResolutions);
-  showNotice(paths.length === 1 ? t`${visible(baseName(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
+  showNotice(paths.length === 1 ? t`${displayName(baseName(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */
@@ -74,10 +74,10 @@ export async function keepVersion(conflict, version) {
   const name = distinctVersionNames(versions)[versions.indexOf(version)];
   recordResolution(
     version.deleted
-      ? t`Deleted ${visible(baseName(path))}.`
+      ? t`Deleted ${displayName(baseName(path))}.`
       : startsWithProperName(name) || name === versionNodeName(version)
-        ? t`Kept ${name}'s version of ${visible(baseName(path))}.`
-        : t`Kept ${name} of ${visible(baseName(path))}.`,
+        ? t`Kept ${name}'s version of ${displayName(baseName(path))}.`
+        : t`Kept ${name} of ${displayName(baseName(path))}.`,
     { [path]: done },
   );
 }
@@ -89,8 +89,8 @@ export async function keepVersion(conflict, version) {
  */
 export async function keepBoth(conflict) {
   const { version, copies } = await postResolution(conflict, { keep_both: "" });
-  const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(baseName(copy.path))}”`);
-  recordResolution(t`Kept ${visible(baseName(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
+  const names = copies.map((/** @type {{path: string}} */ copy) => `“${displayName(baseName(copy.path))}”`);
+  recordResolution(t`Kept ${displayName(baseName(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
 }
 
 /** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
@@ -101,7 +101,7 @@ export async function saveMergedText({ path, etag, versions }, bytes) {
   const stored = await response.json();
   const now = (await sendRequest("HEAD", fileUrl(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  recordResolution(t`Merged both versions of ${visible(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  recordResolution(t`Merged both versions of ${displayName(baseName(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */

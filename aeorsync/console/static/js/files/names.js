@@ -5,7 +5,7 @@ import { t } from "../parts/texts.js";
 const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** @param {string} name */
-export function visible(name) {
+export function displayName(name) {
   const plain = name.replace(BIDI_CONTROLS, "\ufffd");
   return plain === plain.trim() ? plain : `“${plain}”`;
 }

@@ -3,7 +3,7 @@ import { table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js";
-import { visible } from "./names.js";
+import { displayName } from "./names.js";
 
 /** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
 export function printWhole(container, listing, signal) {
@@ -11,7 +11,7 @@ export function printWhole(container, listing, signal) {
   const fill = () => {
     const entries = listing.fetchAllSync();
     const rows = entries.map(({ name, path, entry_type: type, mtime, size: bytes }) => {
-      const shown = visible(listing.name ? path : name);
+      const shown = displayName(listing.name ? path : name);
       return type === 3 ? [`${shown}/`, "", ""] : [shown, formatAbsoluteTime(mtime), formatSize(bytes)];
     });
     const isIncomplete = listing.hasMore || entries.length < listing.length;

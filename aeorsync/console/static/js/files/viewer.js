@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { downloadEntries } from "./actions.js";
-import { visible } from "./names.js";
+import { displayName } from "./names.js";
 import { withPixelLimit } from "./pixel-limit.js";
 import { isPicture } from "./thumbnails.js";
 
@@ -37,7 +37,7 @@ export function showPictures(entry, listing, onClosed) {
     const frame = h("div", null, withPixelLimit(image));
     image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot display this file type`));
     stage.replaceChildren(frame);
-    title.replaceChildren(h("bdi", null, visible(entry.name)));
+    title.replaceChildren(h("bdi", null, displayName(entry.name)));
     const others = [await adjacentImage(-1), await adjacentImage(1)];
     for (const [side, other] of others.entries()) arrows[side].setAttribute("aria-disabled", String(!other));
     // Preload the next image.

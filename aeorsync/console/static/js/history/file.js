@@ -8,7 +8,7 @@ import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { beside, hrefOf } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { historyLink } from "./links.js";
@@ -68,7 +68,7 @@ function historyHeading(path, { now, olds: previousVersions }) {
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? formatCount(previousVersions.length, "previous version") : t`No previous versions`;
   return pageHeading(
-    visible(baseName(path)),
+    displayName(baseName(path)),
     [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(baseName(path))}` }, icon("file"), t`Open`)],
     h("span", null, h("a", { href: container }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
   );
@@ -141,7 +141,7 @@ async function comparisonView(path, shown, now, signal) {
         "div",
         null,
         h("h2", null, heading),
-        h("p", { class: "soft to-list" }, h("bdi", null, visible(baseName(path)))),
+        h("p", { class: "soft to-list" }, h("bdi", null, displayName(baseName(path)))),
       ),
     ),
     h(

@@ -1,6 +1,6 @@
 /** Point-in-time restore of a file, a folder or all files, with preview and undo. */
 import { explainForbiddenWrite } from "../files/actions.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
@@ -32,7 +32,7 @@ const postRestore = (path, json) =>
 /** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */
 export async function showMoment(main, path, requestedTime, signal) {
   const at = requestedTime || Date.now() - DAY_MS;
-  const name = path === "/" ? t`All files` : visible(baseName(path));
+  const name = path === "/" ? t`All files` : displayName(baseName(path));
   const container = h("div");
   const when = h("input", { type: "datetime-local", required: true, value: toDateTimeInputValue(at), max: toDateTimeInputValue(Date.now()) });
   const choose = (/** @type {SubmitEvent} */ event) => {
@@ -67,7 +67,7 @@ const toDateTimeInputValue = (at) => new Date(at - new Date(at).getTimezoneOffse
 
 /** Lists the names of the first few paths. @param {string[]} paths @param {number} total */
 function listFirstNames(paths, total) {
-  const first = paths.slice(0, 5).map((one) => visible(baseName(one)));
+  const first = paths.slice(0, 5).map((one) => displayName(baseName(one)));
   return formatList(total > first.length ? [...first, t`${formatNumber(total - first.length)} more`] : first);
 }
 
@@ -107,7 +107,7 @@ const changeRow = ({ path, change, version, size: bytes, was_at: previousPath })
     h(
       "a",
       { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
-      h("strong", { class: "clip", dir: "auto" }, visible(baseName(path))),
+      h("strong", { class: "clip", dir: "auto" }, displayName(baseName(path))),
       h("small", { class: "clip" }, h("bdi", null, parentPath(path)), version && ` · ${formatSize(bytes)}`),
     ),
     h("span", { class: change === "gone" ? "tag bad" : change === "back" ? "tag good" : "tag" }, CHANGE_LABELS[change]),

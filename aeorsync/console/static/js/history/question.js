@@ -1,7 +1,7 @@
 /** Searches existing and deleted files by part of their name, and lists their versions near a date. */
 import { hasPermission } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
@@ -113,7 +113,7 @@ async function resultRow(entry, day, signal) {
       h(
         "a",
         { href: isFolder ? momentLink(path, at) : historyLink(path) },
-        h("strong", { class: "clip", dir: "auto" }, visible(baseName(path))),
+        h("strong", { class: "clip", dir: "auto" }, displayName(baseName(path))),
       ),
       h(
         "small",

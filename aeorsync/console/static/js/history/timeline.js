@@ -1,6 +1,6 @@
 /** A folder's timeline: when files changed, who changed them, and signs of damage. */
 import { authorName } from "../conflicts/names.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
 import { h, replaceContent } from "../parts/dom.js";
@@ -43,7 +43,7 @@ export async function showTimeline(main, path, signal) {
   replaceContent(
     main,
     pageHeading(
-      path === "/" ? t`History of all files` : t`History of ${visible(baseName(path))}`,
+      path === "/" ? t`History of all files` : t`History of ${displayName(baseName(path))}`,
       [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
       t`Restoring undoes a change and all later changes. You will see a preview first.`,
     ),
@@ -113,7 +113,7 @@ function timelineRow(path, entry) {
   const { began_at: began, restore_at: at, authors, damage, examples } = entry;
   const people = new Set(authors.map((author) => authorName({ author }) ?? t`a deleted key`));
   const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
-  const names = examples.map((one) => visible(baseName(one))).join(", ") + (isMore ? ", …" : "");
+  const names = examples.map((one) => displayName(baseName(one))).join(", ") + (isMore ? ", …" : "");
   return h(
     "li",
     null,

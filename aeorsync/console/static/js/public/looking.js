@@ -6,7 +6,7 @@ import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { preview } from "../files/preview.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
 
 /** @typedef {import("./link.js").Item} Item @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
@@ -87,13 +87,13 @@ function entryRow(item, names) {
     h(
       "a",
       { class: "grow", href: place(path), "data-inside": true },
-      h("strong", { class: "clip", dir: "auto" }, visible(name)),
+      h("strong", { class: "clip", dir: "auto" }, displayName(name)),
       isFolder && files !== null && h("small", null, formatCount(files, "file")),
     ),
     !isFolder && h("span", { class: "size" }, formatSize(bytes)),
     h(
       "button",
-      { class: "quiet only-icon", "aria-label": t`Download ${visible(name)}`, onclick: withBusyButton(() => download(path)) },
+      { class: "quiet only-icon", "aria-label": t`Download ${displayName(name)}`, onclick: withBusyButton(() => download(path)) },
       icon("download"),
     ),
   );
@@ -133,7 +133,7 @@ async function siblingNavigation(names, signal) {
   const at = files.findIndex((one) => one.name === names.at(-1));
   const siblingLink = (/** @type {Item | undefined} */ one, /** @type {"back" | "next"} */ side) => {
     if (!one) return h("span");
-    const text = h("span", { class: "clip", dir: "auto" }, visible(one.name));
+    const text = h("span", { class: "clip", dir: "auto" }, displayName(one.name));
     const parts = side === "back" ? [icon("back"), text] : [text, icon("next")];
     return h("a", { class: "button quiet", href: place([...parentSegments, one.name]), "data-inside": true }, ...parts);
   };
@@ -143,12 +143,12 @@ async function siblingNavigation(names, signal) {
 /** @param {string[]} names @param {string} title @param {Child} summary @param {string} buttonLabel of the button; empty for none */
 function pageHeader(names, title, summary, buttonLabel) {
   const parentSegments = names.slice(0, -1);
-  const back = h("a", { class: "way-back", href: place(parentSegments), "data-inside": true }, icon("back"), visible(parentSegments.at(-1) ?? t`All files`));
+  const back = h("a", { class: "way-back", href: place(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));
   const button = h("button", { class: "primary", onclick: withBusyButton(() => download(names)) }, icon("download"), buttonLabel);
   return h(
     "div",
     { class: "page-head" },
-    h("div", null, names.length > 0 && back, h("h1", { dir: "auto" }, visible(names.at(-1) ?? title)), h("p", { class: "soft" }, summary)),
+    h("div", null, names.length > 0 && back, h("h1", { dir: "auto" }, displayName(names.at(-1) ?? title)), h("p", { class: "soft" }, summary)),
     buttonLabel && button,
   );
 }

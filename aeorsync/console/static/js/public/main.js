@@ -4,7 +4,7 @@ import { requireElement, h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { formatDay } from "../parts/words.js";
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { handIn } from "./handing-in.js";
 import { below, shared } from "./link.js";
 import { looked } from "./looking.js";
@@ -22,7 +22,7 @@ async function showCurrentPath() {
   try {
     const listing = await shared(names);
     if (signal.aborted) return;
-    document.title = visible(names.at(-1) ?? listing.title);
+    document.title = displayName(names.at(-1) ?? listing.title);
     const content = listing.hand_in ? handIn(listing) : await looked(listing, names, signal);
     if (!signal.aborted) renderPage(content, t`Available until ${formatDay(listing.expires_at)}`);
   } catch (error) {

@@ -1,5 +1,5 @@
 /** Node health: status, causes, remedies and disk usage. */
-import { visible } from "../files/names.js";
+import { displayName } from "../files/names.js";
 import { statusBadge } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -61,7 +61,7 @@ function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPee
   const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
   if (lost) {
     const damaged = t`${formatCount(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
-    const shown = files.slice(0, MAX_NAMED_FILES).map(visible);
+    const shown = files.slice(0, MAX_NAMED_FILES).map(displayName);
     const more = files.length > MAX_NAMED_FILES ? [t`${formatNumber(files.length - MAX_NAMED_FILES)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${formatList([...shown, ...more])}.` : "";
     reasons.push({ text: [damaged, unreadable, verify].filter(Boolean).join(" ") });

@@ -5,7 +5,7 @@ import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
-import { visible } from "../names.js";
+import { displayName } from "../names.js";
 import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
 import { button, parcelRow, remainder } from "./row.js";
@@ -148,7 +148,7 @@ function renderPanel() {
     ...conflictPaths.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encodePath(path)}` }, baseName(path))),
   );
   unreadableWarning.hidden = !unreadablePaths.length;
-  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${formatList(unreadablePaths.slice(0, 3).map((path) => visible(baseName(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
+  unreadableWarning.textContent = t`Not uploaded because the browser was denied read access: ${formatList(unreadablePaths.slice(0, 3).map((path) => displayName(baseName(path))))}${unreadablePaths.length > 3 ? t`, and ${formatNumber(unreadablePaths.length - 3)} more` : ""}.`;
   renderRows(batches, left);
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }

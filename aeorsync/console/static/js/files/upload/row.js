@@ -4,7 +4,7 @@ import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
-import { visible } from "../names.js";
+import { displayName } from "../names.js";
 
 /** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
 
@@ -21,7 +21,7 @@ export const button = (iconName, label, onclick) =>
 export function parcelRow(batch, actions) {
   const { files, folders, state, size: all } = batch;
   const more = files.length + folders.length - 1;
-  const first = visible(baseName(files[0]?.path ?? folders[0]));
+  const first = displayName(baseName(files[0]?.path ?? folders[0]));
   const name = more ? t`${first} and ${formatNumber(more)} more` : first;
   const progress = state === "goes" ? progressBar(t`Upload of ${name}`, null) : null;
   const line = h("small", { class: state === "failed" ? "refused" : "clip" });
@@ -55,7 +55,7 @@ export const remainder = (record, actions) =>
     h(
       "div",
       { class: "grow" },
-      h("strong", { dir: "auto" }, t`${formatList(record.names.map(visible))} did not finish uploading`),
+      h("strong", { dir: "auto" }, t`${formatList(record.names.map(displayName))} did not finish uploading`),
       h(
         "small",
         null,

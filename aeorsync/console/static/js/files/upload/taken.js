@@ -4,7 +4,7 @@ import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
 import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/words.js";
-import { visible } from "../names.js";
+import { displayName } from "../names.js";
 import { isSign, refusal } from "../private.js";
 
 /**
@@ -89,7 +89,7 @@ function askOverwriteChoice({ file, path }, old, remainingCount) {
     const sizeAndDate = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
       h("dd", null, `${formatSize(bytes)}${at ? `, ${formatDate(at)}` : ""}`);
     const dialog = openDialog(
-      t`${visible(baseName(path))} already exists`,
+      t`${displayName(baseName(path))} already exists`,
       () => [
         h(
           "dl",
