@@ -25,4 +25,4 @@ const MEDIA_TYPE_LABELS = /** @type {[RegExp, string][]} */ ([
 ]);
 
 /** Returns a readable name for a media type. @param {string} type */
-export const kindOf = (type) => MEDIA_TYPE_LABELS.find(([pattern]) => pattern.test(type))?.[1] ?? t`File`;
+export const mediaTypeLabel = (type) => MEDIA_TYPE_LABELS.find(([pattern]) => pattern.test(type))?.[1] ?? t`File`;
