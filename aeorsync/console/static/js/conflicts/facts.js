@@ -3,7 +3,7 @@ import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { baseName, formatSize } from "../parts/words.js";
-import { preview } from "../files/preview.js";
+import { previewFile } from "../files/preview.js";
 
 /** @typedef {import("../shapes.js").Version} Version @typedef {{name: string, version: Version}} Side */
 
@@ -32,7 +32,7 @@ export async function compareMetadata(path, sides, signal) {
 async function previewVersion(path, { name, version }, signal) {
   const { href, content_type: type, size: bytes } = version;
   if (!href) return h("div", { class: "nothing" }, icon("trash"), h("p", null, t`Deleted in this version`));
-  return preview({ url: href, name: `${baseName(path)}, ${name}`, type: type ?? "", size: bytes ?? 0 }, signal);
+  return previewFile({ url: href, name: `${baseName(path)}, ${name}`, type: type ?? "", size: bytes ?? 0 }, signal);
 }
 
 /** Summarizes how two versions differ. @param {Version[]} sides */

@@ -3,7 +3,7 @@ import { compareMetadata } from "../conflicts/facts.js";
 import { compareImages } from "../conflicts/pictures.js";
 import { fetchVersionText } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
-import { preview } from "../files/preview.js";
+import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
@@ -23,7 +23,7 @@ export async function beside(path, old, now, signal) {
   const one = await toConflictVersion(path, old, signal);
   if (!now) {
     const [name, type] = [baseName(path), one.content_type ?? ""];
-    return [h("div", { class: "preview" }, await preview({ url: one.href ?? "", name, type, size: old.size }, signal))];
+    return [h("div", { class: "preview" }, await previewFile({ url: one.href ?? "", name, type, size: old.size }, signal))];
   }
   if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
   const other = await toConflictVersion(path, now, signal);

@@ -5,7 +5,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
-import { preview } from "../files/preview.js";
+import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
 
@@ -104,7 +104,7 @@ async function fileView(listing, names, signal) {
   const [item] = listing.items;
   const type = item.content_type ?? "";
   const url = `${place(names)}?preview=1`;
-  const preview = listing.has_previews && (await preview({ url, name: item.name, type, size: item.size ?? 0 }, signal));
+  const preview = listing.has_previews && (await previewFile({ url, name: item.name, type, size: item.size ?? 0 }, signal));
   const summary = [formatSize(item.size), item.mtime ? formatDate(item.mtime) : ""].filter(Boolean).join(", ");
   return [
     pageHeader(names, names.length ? item.name : listing.title, summary, t`Download`),
