@@ -11,7 +11,7 @@ import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, delete
 import { FileSelection } from "./choosing.js";
 import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
-import { printWhole } from "./printing.js";
+import { enableFullListPrinting } from "./printing.js";
 import { isSign, isSignAt, privateFolder, storeOf } from "./private.js";
 import { share } from "./sharing.js";
 import { drawRow, heads } from "./row.js";
@@ -144,7 +144,7 @@ export function showFileBrowser(bar, container, current, signal) {
     rows.top();
     listing.sort().catch(showError);
   };
-  printWhole(container, listing, signal);
+  enableFullListPrinting(container, listing, signal);
   container.replaceChildren(heads(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
   if (listing.length) onLoaded();
   else update();

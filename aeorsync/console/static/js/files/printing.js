@@ -6,7 +6,7 @@ import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js"
 import { displayName } from "./names.js";
 
 /** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
-export function printWhole(container, listing, signal) {
+export function enableFullListPrinting(container, listing, signal) {
   const paper = h("div", { class: "paper" });
   const fill = () => {
     const entries = listing.fetchAllSync();
