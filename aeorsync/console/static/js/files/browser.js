@@ -12,7 +12,7 @@ import { FileSelection } from "./choosing.js";
 import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
-import { isSign, isSignAt, privateFolder, storeOf } from "./private.js";
+import { isPrivateMarker, isSignAt, privateFolder, storeOf } from "./private.js";
 import { share } from "./sharing.js";
 import { drawRow, heads } from "./row.js";
 import { rowList } from "./rows.js";
@@ -68,7 +68,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const selectionMenuItems = (/** @type {Entry} */ entry) =>
     selection.has(entry) && selection.size > 1 && !selection.isBusy ? choicesOfMany(selection, snapshot) : menuItems(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
-    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isSign(one)) && startRowDrag(event, affectedEntries(entry));
+    !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isPrivateMarker(one)) && startRowDrag(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
@@ -96,7 +96,7 @@ export function showFileBrowser(bar, container, current, signal) {
         Enter: () => open(entry),
         " ": () => selection.toggle(entry, event.shiftKey),
         Backspace: () => ((shouldRestoreFocus = true), (location.hash = link(parentPath(path)))),
-        F2: () => !snapshot && hasPermission(entry, "u") && !isSign(entry) && openRenameDialog(entry, refocusAfterRename),
+        F2: () => !snapshot && hasPermission(entry, "u") && !isPrivateMarker(entry) && openRenameDialog(entry, refocusAfterRename),
         // Ignore key repeat, which would also delete the rows that move up.
         Delete: () => !event.repeat && canDelete() && (deleteEntries(targets()).catch(showError), clear()),
       });
@@ -248,7 +248,7 @@ const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, inde
 /** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {BrowserLocation["link"]} link @returns {MenuItem[]} */
 function entryMenuItems(entry, snapshot, open, link) {
   const isFolder = entry.entry_type === 3;
-  const isPlain = !snapshot && !isSign(entry);
+  const isPlain = !snapshot && !isPrivateMarker(entry);
   const details = () => (location.hash = link(parentPath(entry.path), { show: entry.name }));
   /** @type {(MenuItem | false)[]} */
   const menuItems = [

@@ -13,7 +13,7 @@ import { formatList, baseName, shellQuote, formatSize, formatCount } from "../pa
 const PAGE_SIZE = 10_000;
 
 /** @param {{content_type?: string | null}} entry */
-export const isSign = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
+export const isPrivateMarker = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
 
 /** @param {string} root the path of the sign */
 export const storeOf = (root) => `${root}.private`;
@@ -65,7 +65,7 @@ export const refusal = (root) => new Error(t`${root} is private and can be modif
  * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
  */
 export async function withHalves(entries, snapshot) {
-  const contentPath = (/** @type {T} */ entry) => (isSign(entry) ? storeOf(entry.path) : entry.path);
+  const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? storeOf(entry.path) : entry.path);
   const roots = await rootsOf(entries.map(contentPath), snapshot);
   /** @type {Map<string, T[]>} */
   const groups = new Map();
@@ -73,7 +73,7 @@ export async function withHalves(entries, snapshot) {
     const root = roots.get(contentPath(entry));
     if (root && contentPath(entry) !== storeOf(root)) throw refusal(root);
     const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: baseName(path), entry_type: type });
-    const hasMarker = root && (isSign(entry) || (await isSignAt(root, snapshot)));
+    const hasMarker = root && (isPrivateMarker(entry) || (await isSignAt(root, snapshot)));
     groups.set(root ? storeOf(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(storeOf(root), 3)] : [entry]);
   }
   return [...groups.values()];
@@ -82,7 +82,7 @@ export async function withHalves(entries, snapshot) {
 /** @param {string} path @param {string | null} [snapshot] */
 export const isSignAt = (path, snapshot) =>
   sendRequest("HEAD", fileUrl(path, { snapshot, nofollow: "true" })).then(
-    ({ headers }) => isSign({ content_type: headers.get("Content-Type") }),
+    ({ headers }) => isPrivateMarker({ content_type: headers.get("Content-Type") }),
     (error) => (error instanceof ApiError && error.status === 404 ? false : Promise.reject(error)),
   );
 
