@@ -16,10 +16,10 @@ const PAGE_SIZE = 10_000;
 export const isPrivateMarker = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
 
 /** @param {string} root the path of the sign */
-export const storeOf = (root) => `${root}.private`;
+export const privateStorePath = (root) => `${root}.private`;
 
 /** Returns the path of the file that identifies a store. @param {string} root */
-export const keysOf = (root) => `${storeOf(root)}/.aeorsync-private/keys/kdf.json`;
+export const keysOf = (root) => `${privateStorePath(root)}/.aeorsync-private/keys/kdf.json`;
 
 /**
  * Maps each path in or at a store to its marker file. Queries the node only for names that suggest a store.
@@ -65,16 +65,16 @@ export const refusal = (root) => new Error(t`${root} is private and can be modif
  * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
  */
 export async function withHalves(entries, snapshot) {
-  const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? storeOf(entry.path) : entry.path);
+  const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? privateStorePath(entry.path) : entry.path);
   const roots = await rootsOf(entries.map(contentPath), snapshot);
   /** @type {Map<string, T[]>} */
   const groups = new Map();
   for (const entry of entries) {
     const root = roots.get(contentPath(entry));
-    if (root && contentPath(entry) !== storeOf(root)) throw refusal(root);
+    if (root && contentPath(entry) !== privateStorePath(root)) throw refusal(root);
     const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: baseName(path), entry_type: type });
     const hasMarker = root && (isPrivateMarker(entry) || (await isSignAt(root, snapshot)));
-    groups.set(root ? storeOf(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(storeOf(root), 3)] : [entry]);
+    groups.set(root ? privateStorePath(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(privateStorePath(root), 3)] : [entry]);
   }
   return [...groups.values()];
 }
@@ -104,7 +104,7 @@ export function privateFolder(root, snapshot, signal) {
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${formatCount(files, "file")}, ${formatSize(bytes)}`);
   // A key may have access to the marker file but not to the store.
-  measureStore(storeOf(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || showError(error));
+  measureStore(privateStorePath(root), snapshot, signal).then(showTotals, (error) => error.status === 404 || showError(error));
   return card;
 }
 

@@ -1,7 +1,7 @@
 /** Point-in-time restore of a file, a folder or all files, with preview and undo. */
 import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
-import { stayed, storeOf } from "../files/private.js";
+import { stayed, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { formField } from "../parts/dialogs.js";
@@ -73,7 +73,7 @@ function listFirstNames(paths, total) {
 
 /** @param {string} path @param {number} at @param {RestoreResult} then */
 function restorePreview(path, at, { changed, changes, unknown, stays: unrestoredCount, earliest, private: skippedPrivate = [] }) {
-  const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
+  const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${privateStorePath(one)}/`));
   if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
     const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);

@@ -1,6 +1,6 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { runForEach } from "../files/each.js";
-import { stayed, storeOf } from "../files/private.js";
+import { stayed, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
@@ -46,7 +46,7 @@ export function offerUndo(text, id, restored, skippedPrivate = []) {
  */
 export async function undoSnapshotRestore(id, changed, skippedPrivate) {
   const isIn = (/** @type {string} */ path, /** @type {string} */ top) => top === "/" || `${path}/`.startsWith(`${top}/`);
-  const isPrivate = (/** @type {string} */ path) => skippedPrivate.some((root) => path === root || isIn(path, storeOf(root)));
+  const isPrivate = (/** @type {string} */ path) => skippedPrivate.some((root) => path === root || isIn(path, privateStorePath(root)));
   for (let after = /** @type {string | null} */ (""); after !== null; ) {
     /** @type {{items: {path: string}[], next: string | null}} */
     const { items, next } = await getJson(`/versions/snapshots/${id}/changes?${new URLSearchParams({ after })}`);
