@@ -19,7 +19,7 @@ export const isPrivateMarker = ({ content_type: type }) => type?.split(";")[0] =
 export const privateStorePath = (root) => `${root}.private`;
 
 /** Returns the path of the file that identifies a store. @param {string} root */
-export const keysOf = (root) => `${privateStorePath(root)}/.aeorsync-private/keys/kdf.json`;
+export const kdfFilePath = (root) => `${privateStorePath(root)}/.aeorsync-private/keys/kdf.json`;
 
 /**
  * Maps each path in or at a store to its marker file. Queries the node only for names that suggest a store.
@@ -42,7 +42,7 @@ export async function rootsOf(paths, snapshot) {
 /** @param {string} root @param {string | null} [snapshot] */
 async function hasKdfFile(root, snapshot) {
   try {
-    return !!(await sendRequest("HEAD", fileUrl(keysOf(root), { snapshot })));
+    return !!(await sendRequest("HEAD", fileUrl(kdfFilePath(root), { snapshot })));
   } catch (error) {
     if (error instanceof ApiError && error.status === 404) return false;
     throw error;
