@@ -26,7 +26,7 @@ export const kdfFilePath = (root) => `${privateStorePath(root)}/.aeorsync-privat
  *
  * @param {string[]} paths @param {string | null} [snapshot] @returns {Promise<Map<string, string>>}
  */
-export async function rootsOf(paths, snapshot) {
+export async function findPrivateRoots(paths, snapshot) {
   /** @type {Map<string, boolean>} */
   const isRoot = new Map();
   const roots = new Map();
@@ -51,7 +51,7 @@ async function hasKdfFile(root, snapshot) {
 
 /** Throws if any of these paths is inside a store. @param {string[]} paths */
 export async function refuseStores(paths) {
-  const [root] = (await rootsOf(paths)).values();
+  const [root] = (await findPrivateRoots(paths)).values();
   if (root) throw refusal(root);
 }
 
@@ -66,7 +66,7 @@ export const refusal = (root) => new Error(t`${root} is private and can be modif
  */
 export async function withHalves(entries, snapshot) {
   const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? privateStorePath(entry.path) : entry.path);
-  const roots = await rootsOf(entries.map(contentPath), snapshot);
+  const roots = await findPrivateRoots(entries.map(contentPath), snapshot);
   /** @type {Map<string, T[]>} */
   const groups = new Map();
   for (const entry of entries) {
