@@ -50,7 +50,7 @@ async function hasKdfFile(root, snapshot) {
 }
 
 /** Throws if any of these paths is inside a store. @param {string[]} paths */
-export async function refuseStores(paths) {
+export async function rejectPrivateStorePaths(paths) {
   const [root] = (await findPrivateRoots(paths)).values();
   if (root) throw refusal(root);
 }

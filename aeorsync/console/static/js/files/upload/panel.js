@@ -6,7 +6,7 @@ import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
-import { refuseStores } from "../private.js";
+import { rejectPrivateStorePaths } from "../private.js";
 import { Queue } from "./queue.js";
 import { button, parcelRow, remainder } from "./row.js";
 import { offerUndo } from "./replaced.js";
@@ -51,7 +51,7 @@ export async function upload(into, files, folders, unreadable = []) {
   const names = [...new Set([...files.map(({ path }) => path), ...folders].map((path) => within(path)[0]))];
   look(t`Checking for existing files…`);
   try {
-    await refuseStores([...files.map(({ path }) => path), ...folders]);
+    await rejectPrivateStorePaths([...files.map(({ path }) => path), ...folders]);
     const planned = await plan(files);
     unchangedCount += planned.same;
     const upload = {
