@@ -52,11 +52,11 @@ async function hasKdfFile(root, snapshot) {
 /** Throws if any of these paths is inside a store. @param {string[]} paths */
 export async function rejectPrivateStorePaths(paths) {
   const [root] = (await findPrivateRoots(paths)).values();
-  if (root) throw refusal(root);
+  if (root) throw privateFolderError(root);
 }
 
 /** @param {string} root */
-export const refusal = (root) => new Error(t`${root} is private and can be modified only with the aeorsync client. Nothing was changed.`);
+export const privateFolderError = (root) => new Error(t`${root} is private and can be modified only with the aeorsync client. Nothing was changed.`);
 
 /**
  * Adds the missing marker file or store of each private folder, marker files first. Rejects entries inside a store.
@@ -71,7 +71,7 @@ export async function withHalves(entries, snapshot) {
   const groups = new Map();
   for (const entry of entries) {
     const root = roots.get(contentPath(entry));
-    if (root && contentPath(entry) !== privateStorePath(root)) throw refusal(root);
+    if (root && contentPath(entry) !== privateStorePath(root)) throw privateFolderError(root);
     const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: baseName(path), entry_type: type });
     const hasMarker = root && (isPrivateMarker(entry) || (await isSignAt(root, snapshot)));
     groups.set(root ? privateStorePath(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(privateStorePath(root), 3)] : [entry]);

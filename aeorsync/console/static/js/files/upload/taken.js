@@ -5,7 +5,7 @@ import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
 import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
-import { isPrivateMarker, refusal } from "../private.js";
+import { isPrivateMarker, privateFolderError } from "../private.js";
 
 /**
  * @typedef {{file: File, path: string}} Found
@@ -31,7 +31,7 @@ export async function plan(files) {
   const existing = await fetchExistingFiles(files.map(({ path }) => path));
   for (const localFile of files) {
     const old = existing.get(localFile.path);
-    if (old && isPrivateMarker(old)) throw refusal(localFile.path);
+    if (old && isPrivateMarker(old)) throw privateFolderError(localFile.path);
     if (!old) planned.push({ ...localFile, base: null });
     else if (old.source_size === localFile.file.size && Math.floor(old.mtime ?? -1) === localFile.file.lastModified) same += 1;
     else collisions.push([localFile, old]);
