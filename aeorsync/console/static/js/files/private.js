@@ -64,7 +64,7 @@ export const privateFolderError = (root) => new Error(t`${root} is private and c
  * @template {{path: string, name: string, entry_type: number, content_type?: string}} T
  * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
  */
-export async function withHalves(entries, snapshot) {
+export async function groupMarkersWithStores(entries, snapshot) {
   const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? privateStorePath(entry.path) : entry.path);
   const roots = await findPrivateRoots(entries.map(contentPath), snapshot);
   /** @type {Map<string, T[]>} */
