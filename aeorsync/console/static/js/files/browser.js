@@ -12,7 +12,7 @@ import { FileSelection } from "./choosing.js";
 import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
-import { isPrivateMarker, isSignAt, privateFolder, privateStorePath } from "./private.js";
+import { isPrivateMarker, isPrivateMarkerAt, privateFolder, privateStorePath } from "./private.js";
 import { share } from "./sharing.js";
 import { drawRow, heads } from "./row.js";
 import { rowList } from "./rows.js";
@@ -123,7 +123,7 @@ export function showFileBrowser(bar, container, current, signal) {
     update();
     // Users of the command line know a private folder by its marker file's path, and open that as a folder.
     const redirectToMarker = () => !signal.aborted && location.replace(link(parentPath(path), { show: baseName(path) }));
-    if (listing.isMissing && !searchQuery) isSignAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
+    if (listing.isMissing && !searchQuery) isPrivateMarkerAt(path, snapshot).then((isMarker) => isMarker && redirectToMarker(), showError);
   };
   const update = () => {
     const known = listing.loadedEntries();

@@ -73,14 +73,14 @@ export async function groupMarkersWithStores(entries, snapshot) {
     const root = roots.get(contentPath(entry));
     if (root && contentPath(entry) !== privateStorePath(root)) throw privateFolderError(root);
     const entryAt = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: baseName(path), entry_type: type });
-    const hasMarker = root && (isPrivateMarker(entry) || (await isSignAt(root, snapshot)));
+    const hasMarker = root && (isPrivateMarker(entry) || (await isPrivateMarkerAt(root, snapshot)));
     groups.set(root ? privateStorePath(root) : entry.path, hasMarker ? [entryAt(root, 2), entryAt(privateStorePath(root), 3)] : [entry]);
   }
   return [...groups.values()];
 }
 
 /** @param {string} path @param {string | null} [snapshot] */
-export const isSignAt = (path, snapshot) =>
+export const isPrivateMarkerAt = (path, snapshot) =>
   sendRequest("HEAD", fileUrl(path, { snapshot, nofollow: "true" })).then(
     ({ headers }) => isPrivateMarker({ content_type: headers.get("Content-Type") }),
     (error) => (error instanceof ApiError && error.status === 404 ? false : Promise.reject(error)),
