@@ -87,7 +87,7 @@ export const isPrivateMarkerAt = (path, snapshot) =>
   );
 
 /** Returns the note about skipped private folders for a restore message. @param {string[]} [roots] */
-export const stayed = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${formatList(roots)}.`}` : "");
+export const describeSkippedPrivateFolders = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${formatList(roots)}.`}` : "");
 
 /** @param {string} root */
 export const unsearched = (root) => t`${root} is private, so nodes cannot search it.`;

@@ -1,7 +1,7 @@
 /** Point-in-time restore of a file, a folder or all files, with preview and undo. */
 import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
-import { stayed, privateStorePath } from "../files/private.js";
+import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/bits.js";
 import { formField } from "../parts/dialogs.js";
@@ -80,7 +80,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
     return [emptyState("history", t`No files yet`, t`The first files were added ${formatTimeInSentence(earliest)}.`, later)];
   }
   const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
-  const warning = `${unknown.length ? text : ""}${stayed(skippedPrivate)}`;
+  const warning = `${unknown.length ? text : ""}${describeSkippedPrivateFolders(skippedPrivate)}`;
   const warningElement = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
   const same = skippedPrivate.length ? "" : t`All files with a version from that time already match it.`;
   if (!changed) return [warningElement, emptyState("check", t`Nothing to restore`, same)];
@@ -122,8 +122,8 @@ async function restoreToTime(path, at) {
       : t`Restored ${baseName(path)} as it was ${formatTimeInSentence(at)}: ${formatCount(changed, "change")}.`;
   const partial = t`Partially restored: ${formatCount(changed, "change")}. Could not restore ${listFirstNames(unknown, unrestoredCount)}.`;
   const text = unrestoredCount ? partial : complete;
-  if (before && changed) offerUndo(text + stayed(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
-  else showNotice(text + stayed(skippedPrivate));
+  if (before && changed) offerUndo(text + describeSkippedPrivateFolders(skippedPrivate), import.meta.url, undoRestoreToTime, path, before);
+  else showNotice(text + describeSkippedPrivateFolders(skippedPrivate));
 }
 
 /** @param {string} path @param {number} before the moment before it was brought back */

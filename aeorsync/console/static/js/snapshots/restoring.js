@@ -1,6 +1,6 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { runForEach } from "../files/each.js";
-import { stayed, privateStorePath } from "../files/private.js";
+import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
@@ -16,7 +16,7 @@ export async function restoreAll({ id, name, created_at: at }) {
   if (!(await confirmDialog({ title: t`Restore “${snapshotDisplayName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
-  const done = (changed ? t`Restored ${formatCount(changed, "file")}.` : same) + stayed(skippedPrivate);
+  const done = (changed ? t`Restored ${formatCount(changed, "file")}.` : same) + describeSkippedPrivateFolders(skippedPrivate);
   offerUndo(done, id, [["/", before]], skippedPrivate);
 }
 
@@ -24,7 +24,7 @@ export async function restoreAll({ id, name, created_at: at }) {
 export async function restorePath({ id }, path) {
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { id } });
   const restoredText = changed > 1 ? t`Restored ${baseName(path)} (${formatCount(changed, "file")}).` : t`Restored ${baseName(path)}.`;
-  const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(skippedPrivate);
+  const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + describeSkippedPrivateFolders(skippedPrivate);
   offerUndo(done, id, [[path, before]], skippedPrivate);
 }
 
