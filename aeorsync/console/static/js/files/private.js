@@ -90,7 +90,7 @@ export const isPrivateMarkerAt = (path, snapshot) =>
 export const describeSkippedPrivateFolders = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${formatList(roots)}.`}` : "");
 
 /** @param {string} root */
-export const unsearched = (root) => t`${root} is private, so nodes cannot search it.`;
+export const privateSearchMessage = (root) => t`${root} is private, so nodes cannot search it.`;
 
 /**
  * Builds the placeholder shown instead of a private folder's contents.
@@ -99,7 +99,7 @@ export const unsearched = (root) => t`${root} is private, so nodes cannot search
  */
 export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${shellQuote(`./${baseName(root)}`)} ${shellQuote(location.origin + encodePath(root))} --private`;
-  const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
+  const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${privateSearchMessage(root)}`;
   const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
   const showTotals = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${formatCount(files, "file")}, ${formatSize(bytes)}`);
