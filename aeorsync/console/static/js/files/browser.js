@@ -12,7 +12,7 @@ import { FileSelection } from "./choosing.js";
 import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
-import { isPrivateMarker, isPrivateMarkerAt, privateFolder, privateStorePath } from "./private.js";
+import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { share } from "./sharing.js";
 import { drawRow, heads } from "./row.js";
 import { rowList } from "./rows.js";
@@ -189,7 +189,7 @@ export function showFileBrowser(bar, container, current, signal) {
  */
 export function showPrivateStore(bar, container, current, root, signal) {
   replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: privateStorePath(root) })));
-  replaceContent(container, privateFolder(root, current.snapshot, signal));
+  replaceContent(container, privateFolderPlaceholder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
 }
 

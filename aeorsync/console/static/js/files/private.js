@@ -97,7 +97,7 @@ export const privateSearchMessage = (root) => t`${root} is private, so nodes can
  *
  * @param {string} root @param {string | null} snapshot @param {AbortSignal} signal
  */
-export function privateFolder(root, snapshot, signal) {
+export function privateFolderPlaceholder(root, snapshot, signal) {
   const command = `aeorsync sync ${shellQuote(`./${baseName(root)}`)} ${shellQuote(location.origin + encodePath(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${privateSearchMessage(root)}`;
   const card = emptyState("lock", t`Private folder`, text, copyableText(command, t`Command to run`));
