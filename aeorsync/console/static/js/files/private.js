@@ -131,7 +131,7 @@ async function measureStore(store, snapshot, signal) {
 }
 
 /** Builds the placeholder shown instead of the conflicting versions of a file in a store. @param {string} root */
-export const privateConflict = (root) =>
+export const privateConflictPlaceholder = (root) =>
   emptyState(
     "lock",
     t`In a private folder`,
