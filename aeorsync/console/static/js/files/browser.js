@@ -82,7 +82,7 @@ export function showFileBrowser(bar, container, current, signal) {
     spot,
     draw: (entry) =>
       drawRow(entry, {
-        isChosen: !!entry && selection.has(entry),
+        isSelected: !!entry && selection.has(entry),
         isShown: !!entry && current.shown === entry.path,
         withFolder: !!searchQuery,
         href: entry ? hrefOf(entry) : "",
