@@ -14,7 +14,7 @@ import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { share } from "./sharing.js";
-import { drawRow, heads } from "./row.js";
+import { fileRow, heads } from "./row.js";
 import { rowList } from "./rows.js";
 import { isPicture } from "./thumbnails.js";
 import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
@@ -81,7 +81,7 @@ export function showFileBrowser(bar, container, current, signal) {
     listing,
     spot,
     draw: (entry) =>
-      drawRow(entry, {
+      fileRow(entry, {
         isSelected: !!entry && selection.has(entry),
         isShown: !!entry && current.shown === entry.path,
         withFolder: !!searchQuery,
