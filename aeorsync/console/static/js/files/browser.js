@@ -14,7 +14,7 @@ import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { share } from "./sharing.js";
-import { fileRow, heads } from "./row.js";
+import { fileRow, columnHeaders } from "./row.js";
 import { rowList } from "./rows.js";
 import { isPicture } from "./thumbnails.js";
 import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
@@ -145,7 +145,7 @@ export function showFileBrowser(bar, container, current, signal) {
     listing.sort().catch(showError);
   };
   enableFullListPrinting(container, listing, signal);
-  container.replaceChildren(heads(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
+  container.replaceChildren(columnHeaders(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
   if (listing.length) onLoaded();
   else update();
   const restoreFocus = () => {
