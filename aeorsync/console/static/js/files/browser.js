@@ -38,7 +38,7 @@ const order = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort 
 /**
  * Saved list positions, restored when the user navigates back.
  *
- * @type {Map<string, {listing: Listing, spot: import("./rows.js").Spot}>}
+ * @type {Map<string, {listing: Listing, spot: import("./rows.js").ListPosition}>}
  */
 const visitedListings = new Map();
 const MAX_VISITED_LISTINGS = 10;
