@@ -15,7 +15,7 @@ import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { share } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
-import { rowList } from "./rows.js";
+import { virtualList } from "./rows.js";
 import { isPicture } from "./thumbnails.js";
 import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
@@ -76,7 +76,7 @@ export function showFileBrowser(bar, container, current, signal) {
       if (!current.shown) rows.to(last.path);
       else if (last.path !== current.shown) open(last);
     });
-  const rows = rowList({
+  const rows = virtualList({
     label: searchQuery ? t`Search results for ${searchQuery}` : t`Files in ${path}`,
     listing,
     spot,
