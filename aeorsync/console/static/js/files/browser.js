@@ -57,7 +57,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const { clear } = selection;
 
   /** Keep the focus on a renamed file at its new position. @param {string} path */
-  const refocusAfterRename = (path) => listing.load().then(() => rows.to(path), showError);
+  const refocusAfterRename = (path) => listing.load().then(() => rows.focusPath(path), showError);
 
   const menuItems = (/** @type {Entry} */ entry) => {
     // The listed row also carries the permissions of a limited key.
@@ -73,7 +73,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
       if (signal.aborted) return;
-      if (!current.shown) rows.to(last.path);
+      if (!current.shown) rows.focusPath(last.path);
       else if (last.path !== current.shown) open(last);
     });
   const rows = virtualList({
