@@ -141,7 +141,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const selectAllBox = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: toggleAll });
   const onSortChanged = () => {
     localStorage.setItem("order", `${order.sort} ${order.order}`);
-    rows.top();
+    rows.scrollToTop();
     listing.sort().catch(showError);
   };
   enableFullListPrinting(container, listing, signal);
