@@ -13,7 +13,7 @@ import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
-import { share } from "./sharing.js";
+import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
 import { isPicture } from "./thumbnails.js";
@@ -266,7 +266,7 @@ function entryMenuItems(entry, snapshot, open, link) {
       icon: "history",
       action: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
     },
-    isPlain && { label: t`Share`, icon: "link", action: () => share(entry) },
+    isPlain && { label: t`Share`, icon: "link", action: () => openShareDialog(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyConsoleLink(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => openRenameDialog(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => openMoveDialog([entry]) },

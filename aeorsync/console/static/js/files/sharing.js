@@ -17,7 +17,7 @@ const LOOPBACK_HOST = /^(localhost|127\.|\[::1\])/;
 const PRIVATE_NETWORK_HOST = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.254\.|\[f[cde]|[^.]+$)|\.(local|lan)$/;
 
 /** @param {Pick<Entry, "path" | "name" | "entry_type">} entry */
-export async function share({ path, name, entry_type: kind }) {
+export async function openShareDialog({ path, name, entry_type: kind }) {
   const links = await fetchActiveLinks(path);
   const isFolder = kind === 3;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
