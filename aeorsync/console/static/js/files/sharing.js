@@ -137,7 +137,7 @@ function drawLinks(container, keys, isFolder) {
     return h(
       "li",
       null,
-      h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, used(key, link))),
+      h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, describeLinkUsage(key, link))),
       link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: withBusyButton(copyUrl) }, t`Copy`),
       h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: withBusyButton(revoke(key)) }, t`Revoke`),
     );
@@ -151,7 +151,7 @@ function drawLinks(container, keys, isFolder) {
  *
  * @param {ApiKey} key @param {PublicLink} link
  */
-export function used(key, link) {
+export function describeLinkUsage(key, link) {
   const times = link.hand_in ? link.handed_in && t`${formatCount(link.handed_in, "file")} uploaded` : link.downloads && formatCount(link.downloads, "download");
   return [
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
