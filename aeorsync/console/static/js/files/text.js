@@ -2,7 +2,7 @@
 import { sendRequest } from "../parts/api.js";
 import { t } from "../parts/texts.js";
 
-export const MOST_TEXT = 200_000;
+export const MAX_PREVIEW_BYTES = 200_000;
 
 /** These code pages cannot be detected from the bytes, so the user must select one. */
 export const CODE_PAGES = /** @type {const} */ ({
@@ -21,7 +21,7 @@ export const CODE_PAGES = /** @type {const} */ ({
 
 /** Fetches the beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
 export async function beginning(url, signal) {
-  const response = await sendRequest("GET", url, { signal, headers: { Range: `bytes=0-${MOST_TEXT - 1}` } });
+  const response = await sendRequest("GET", url, { signal, headers: { Range: `bytes=0-${MAX_PREVIEW_BYTES - 1}` } });
   return new Uint8Array(await response.arrayBuffer());
 }
 
