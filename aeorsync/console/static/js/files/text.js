@@ -20,7 +20,7 @@ export const CODE_PAGES = /** @type {const} */ ({
 });
 
 /** Fetches the beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
-export async function beginning(url, signal) {
+export async function fetchFileStart(url, signal) {
   const response = await sendRequest("GET", url, { signal, headers: { Range: `bytes=0-${MAX_PREVIEW_BYTES - 1}` } });
   return new Uint8Array(await response.arrayBuffer());
 }
