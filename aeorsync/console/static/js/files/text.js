@@ -26,7 +26,7 @@ export async function fetchFileStart(url, signal) {
 }
 
 /** @param {Uint8Array} bytes @returns {{text: string, isGuess: boolean}} `isGuess`: another code page may be right */
-export function decode(bytes) {
+export function detectAndDecode(bytes) {
   const [first, second] = bytes;
   if (first === 0xff && second === 0xfe) return { text: read(bytes, "utf-16le"), isGuess: false };
   if (first === 0xfe && second === 0xff) return { text: read(bytes, "utf-16be"), isGuess: false };
