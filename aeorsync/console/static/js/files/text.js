@@ -28,20 +28,20 @@ export async function fetchFileStart(url, signal) {
 /** @param {Uint8Array} bytes @returns {{text: string, isGuess: boolean}} `isGuess`: another code page may be right */
 export function detectAndDecode(bytes) {
   const [first, second] = bytes;
-  if (first === 0xff && second === 0xfe) return { text: read(bytes, "utf-16le"), isGuess: false };
-  if (first === 0xfe && second === 0xff) return { text: read(bytes, "utf-16be"), isGuess: false };
+  if (first === 0xff && second === 0xfe) return { text: decodeAs(bytes, "utf-16le"), isGuess: false };
+  if (first === 0xfe && second === 0xff) return { text: decodeAs(bytes, "utf-16be"), isGuess: false };
   const utf16Encoding = detectUtf16WithoutBom(bytes);
-  if (utf16Encoding) return { text: read(bytes, utf16Encoding), isGuess: false };
+  if (utf16Encoding) return { text: decodeAs(bytes, utf16Encoding), isGuess: false };
   // A few invalid bytes or a truncated final character do not imply another encoding.
-  const text = read(bytes, "utf-8");
+  const text = decodeAs(bytes, "utf-8");
   const invalidCount = text.match(/\ufffd/g)?.length ?? 0;
   const validCount = text.match(/[^\0-\x7f\ufffd]/g)?.length ?? 0;
   if (invalidCount <= validCount) return { text, isGuess: false };
-  return { text: read(bytes, "windows-1252"), isGuess: true };
+  return { text: decodeAs(bytes, "windows-1252"), isGuess: true };
 }
 
 /** @param {Uint8Array} bytes @param {string} encoding */
-export const read = (bytes, encoding) => new TextDecoder(encoding).decode(bytes);
+export const decodeAs = (bytes, encoding) => new TextDecoder(encoding).decode(bytes);
 
 /** Detects UTF-16 without a byte-order mark: in Latin text, every other byte is zero. @param {Uint8Array} bytes */
 function detectUtf16WithoutBom(bytes) {
