@@ -16,7 +16,7 @@ import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateSt
 import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
-import { isPicture } from "./thumbnails.js";
+import { isViewableImage } from "./thumbnails.js";
 import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
@@ -128,7 +128,7 @@ export function showFileBrowser(bar, container, current, signal) {
   const update = () => {
     const known = listing.loadedEntries();
     const files = known.filter(({ entry_type: type }) => type !== 3);
-    rows.view.classList.toggle("pictures", 2 * files.filter(isPicture).length > files.length);
+    rows.view.classList.toggle("pictures", 2 * files.filter(isViewableImage).length > files.length);
     const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
     toolbar(bar, { path, snapshot, found: searchQuery, chosen: selection, listing, mayAdd: canAdd, link });
     selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;

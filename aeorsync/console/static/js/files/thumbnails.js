@@ -27,7 +27,7 @@ const loadingHashes = new Set();
 let timer = 0;
 
 /** @param {Entry} entry */
-export const isPicture = (entry) =>
+export const isViewableImage = (entry) =>
   entry.entry_type === 2 && entry.size > 0 && entry.content_type.startsWith("image/") && hasPermission(entry, "r");
 
 /**
@@ -36,7 +36,7 @@ export const isPicture = (entry) =>
  * @param {HTMLElement} container @param {Entry} entry @param {string | null} snapshot
  */
 export function thumbnail(container, entry, snapshot) {
-  if (!isPicture(entry) || !THUMBNAIL_TYPES.test(entry.content_type) || entry.size > MAX_IMAGE_BYTES || showCachedThumbnail(container, entry)) return;
+  if (!isViewableImage(entry) || !THUMBNAIL_TYPES.test(entry.content_type) || entry.size > MAX_IMAGE_BYTES || showCachedThumbnail(container, entry)) return;
   queuedThumbnails.push({ place: container, entry, snapshot });
   clearTimeout(timer);
   timer = setTimeout(processQueue, LOAD_DELAY_MS);

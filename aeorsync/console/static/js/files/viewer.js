@@ -8,7 +8,7 @@ import { t } from "../parts/texts.js";
 import { downloadEntries } from "./actions.js";
 import { displayName } from "./names.js";
 import { withPixelLimit } from "./pixel-limit.js";
-import { isPicture } from "./thumbnails.js";
+import { isViewableImage } from "./thumbnails.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
@@ -28,7 +28,7 @@ export function showPictures(entry, listing, onClosed) {
   dialog.classList.add("viewer");
   title.setAttribute("aria-live", "polite");
   title.after(h("button", { class: "quiet only-icon", "aria-label": t`Download`, onclick: save }, icon("download")));
-  const adjacentImage = (/** @type {1 | -1} */ step) => listing.findAdjacent(entry.path, step, isPicture);
+  const adjacentImage = (/** @type {1 | -1} */ step) => listing.findAdjacent(entry.path, step, isViewableImage);
   const createImage = (/** @type {Entry} */ { path, name }) =>
     h("img", { src: fileUrl(path, { snapshot }), alt: name, draggable: "false" });
 
