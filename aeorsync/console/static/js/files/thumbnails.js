@@ -35,7 +35,7 @@ export const isViewableImage = (entry) =>
  *
  * @param {HTMLElement} container @param {Entry} entry @param {string | null} snapshot
  */
-export function thumbnail(container, entry, snapshot) {
+export function showThumbnail(container, entry, snapshot) {
   if (!isViewableImage(entry) || !THUMBNAIL_TYPES.test(entry.content_type) || entry.size > MAX_IMAGE_BYTES || showCachedThumbnail(container, entry)) return;
   queuedThumbnails.push({ place: container, entry, snapshot });
   clearTimeout(timer);
