@@ -17,7 +17,7 @@ import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
 import { isViewableImage } from "./thumbnails.js";
-import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
+import { choicesOfMany, crumbs, renderToolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
@@ -130,7 +130,7 @@ export function showFileBrowser(bar, container, current, signal) {
     const files = known.filter(({ entry_type: type }) => type !== 3);
     rows.view.classList.toggle("pictures", 2 * files.filter(isViewableImage).length > files.length);
     const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
-    toolbar(bar, { path, snapshot, searchQuery, selection, listing, canAdd, link });
+    renderToolbar(bar, { path, snapshot, searchQuery, selection, listing, canAdd, link });
     selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;
     selectAllBox.indeterminate = selection.size > 0 && !selectAllBox.checked;
     selectAllBox.disabled = !listing.length;
