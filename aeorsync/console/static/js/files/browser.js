@@ -17,7 +17,7 @@ import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
 import { isViewableImage } from "./thumbnails.js";
-import { choicesOfMany, crumbs, renderToolbar } from "./toolbar.js";
+import { choicesOfMany, breadcrumbs, renderToolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
@@ -188,7 +188,7 @@ export function showFileBrowser(bar, container, current, signal) {
  * @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {string} root @param {AbortSignal} signal
  */
 export function showPrivateStore(bar, container, current, root, signal) {
-  replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...current, path: privateStorePath(root) })));
+  replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, breadcrumbs({ ...current, path: privateStorePath(root) })));
   replaceContent(container, privateFolderPlaceholder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
 }
