@@ -17,7 +17,7 @@ import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
 import { isViewableImage } from "./thumbnails.js";
-import { choicesOfMany, breadcrumbs, renderToolbar } from "./toolbar.js";
+import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
@@ -66,7 +66,7 @@ export function showFileBrowser(bar, container, current, signal) {
   };
   const affectedEntries = (/** @type {Entry} */ entry) => (selection.has(entry) ? selection.entries : [entry]);
   const selectionMenuItems = (/** @type {Entry} */ entry) =>
-    selection.has(entry) && selection.size > 1 && !selection.isBusy ? choicesOfMany(selection, snapshot) : menuItems(entry);
+    selection.has(entry) && selection.size > 1 && !selection.isBusy ? bulkMenuItems(selection, snapshot) : menuItems(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
     !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isPrivateMarker(one)) && startRowDrag(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
