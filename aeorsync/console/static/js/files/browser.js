@@ -18,7 +18,7 @@ import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./rows.js";
 import { isViewableImage } from "./thumbnails.js";
 import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
-import { showDeleted } from "./trash.js";
+import { openTrashDialog } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
@@ -224,7 +224,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
     currentSession().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
     h("a", { class: "button", href: link(parentPath(path)) }, t`Up to ${baseName(parentPath(path)) || t`All files`}`),
-    !snapshot && h("button", { onclick: withBusyButton(() => showDeleted(path)) }, t`Trash`),
+    !snapshot && h("button", { onclick: withBusyButton(() => openTrashDialog(path)) }, t`Trash`),
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */
