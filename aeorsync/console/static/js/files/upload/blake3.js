@@ -20,7 +20,7 @@ const MESSAGE_SCHEDULE = new Uint8Array(ROUNDS * 16);
 for (let at = 0; at < MESSAGE_SCHEDULE.length; at += 1) MESSAGE_SCHEDULE[at] = at < 16 ? at : MESSAGE_SCHEDULE[at - 16 - (at % 16) + MESSAGE_PERMUTATION[at % 16]];
 
 /** Allocates a zero-padded buffer of whole blocks. @param {number} size */
-export const room = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK_BYTES) * BLOCK_BYTES);
+export const allocateBlocks = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK_BYTES) * BLOCK_BYTES);
 
 /** @param {Uint8Array} bytes as `room` makes them @param {number} size @returns {Uint8Array} 32 bytes */
 export function blake3(bytes, size) {

@@ -1,9 +1,9 @@
 /** Chunks and hashes files in a worker, which keeps the page responsive. */
-import { blake3, room } from "./blake3.js";
+import { blake3, allocateBlocks } from "./blake3.js";
 import { LARGEST, cut } from "./cutting.js";
 
 const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
-const buffer = room(CHUNK_ID_PREFIX.length + LARGEST);
+const buffer = allocateBlocks(CHUNK_ID_PREFIX.length + LARGEST);
 buffer.set(CHUNK_ID_PREFIX);
 
 /** @param {Uint8Array} bytes */
