@@ -2,7 +2,7 @@
 import { t } from "../../parts/texts.js";
 
 /** Files below this size in bytes count as small. */
-export const SMALL = 1024 * 1024;
+export const SMALL_FILE_BYTES = 1024 * 1024;
 
 /** @typedef {{ids: Uint8Array, ends: number[]}} Chunks */
 /** @typedef {(file: File, from: number, maxBytes: number) => Promise<Chunks>} Chunker */
@@ -39,4 +39,4 @@ function createChunker() {
 const [smallFileChunker, largeFileChunker] = [createChunker(), createChunker()];
 
 /** Returns the chunks from an offset, up to a byte limit but at least one. @type {Chunker} */
-export const chunksOf = (file, from, maxBytes) => (file.size < SMALL ? smallFileChunker : largeFileChunker)(file, from, maxBytes);
+export const chunksOf = (file, from, maxBytes) => (file.size < SMALL_FILE_BYTES ? smallFileChunker : largeFileChunker)(file, from, maxBytes);

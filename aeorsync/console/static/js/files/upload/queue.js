@@ -5,7 +5,7 @@
 import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { explainForbiddenWrite } from "../actions.js";
-import { SMALL } from "./cutter.js";
+import { SMALL_FILE_BYTES } from "./cutter.js";
 import { deliver } from "./sending.js";
 
 /**
@@ -33,7 +33,7 @@ import { deliver } from "./sending.js";
 const MAX_CONCURRENT_BATCHES = 3;
 /** An upload with more files than this is shown by batch instead of by file. */
 const MAX_UNBATCHED_FILES = 12;
-const BATCH_LIMITS = { files: 200, bytes: 4 * SMALL };
+const BATCH_LIMITS = { files: 200, bytes: 4 * SMALL_FILE_BYTES };
 const RETRY_DELAYS_MS = { first: 500, longest: 8000 };
 const TRANSIENT_STATUSES = new Set([0, 429, 502, 503, 504]);
 
@@ -65,12 +65,12 @@ export class Queue {
     for (const one of files) {
       const { size } = one.file;
       const fits = open && open.size + size <= BATCH_LIMITS.bytes && open.files.length < BATCH_LIMITS.files;
-      if (open && (fits || !open.files.length) && usesBatches && size < SMALL) {
+      if (open && (fits || !open.files.length) && usesBatches && size < SMALL_FILE_BYTES) {
         open.files.push(one);
         open.size += size;
       } else {
         const batch = this.#createBatch(upload, [one], []);
-        if (size < SMALL) open = batch;
+        if (size < SMALL_FILE_BYTES) open = batch;
       }
     }
     this.onChanged();

@@ -6,7 +6,7 @@
  */
 import { ApiError, requestJson, sendRequest } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
-import { SMALL, chunksOf } from "./cutter.js";
+import { SMALL_FILE_BYTES, chunksOf } from "./cutter.js";
 
 /**
  * @typedef {{file: File, path: string, base: string | null, hash?: string}} Planned `base` and `hash`: ETag and content of
@@ -47,7 +47,7 @@ export async function deliver(files, folders, options) {
     for (let start = 0, maxBytes = INITIAL_SEGMENT_BYTES; start < file.size;) {
       options.signal.throwIfAborted();
       const startedAt = performance.now();
-      const isLong = file.size - start >= SMALL;
+      const isLong = file.size - start >= SMALL_FILE_BYTES;
       const accepted = isLong && (await options.insist((signal) => uploadSegmentIfNew(file, start, maxBytes, options, signal)));
       maxBytes = accepted && performance.now() - startedAt < FAST_REQUEST_MS ? Math.min(2 * maxBytes, MAX_SEGMENT_BYTES) : INITIAL_SEGMENT_BYTES;
       if (accepted) {
