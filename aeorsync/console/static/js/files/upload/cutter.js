@@ -39,4 +39,4 @@ function createChunker() {
 const [smallFileChunker, largeFileChunker] = [createChunker(), createChunker()];
 
 /** Returns the chunks from an offset, up to a byte limit but at least one. @type {Chunker} */
-export const chunksOf = (file, from, maxBytes) => (file.size < SMALL_FILE_BYTES ? smallFileChunker : largeFileChunker)(file, from, maxBytes);
+export const chunkFile = (file, from, maxBytes) => (file.size < SMALL_FILE_BYTES ? smallFileChunker : largeFileChunker)(file, from, maxBytes);

@@ -6,7 +6,7 @@
  */
 import { ApiError, requestJson, sendRequest } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
-import { SMALL_FILE_BYTES, chunksOf } from "./cutter.js";
+import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
 
 /**
  * @typedef {{file: File, path: string, base: string | null, hash?: string}} Planned `base` and `hash`: ETag and content of
@@ -55,7 +55,7 @@ export async function deliver(files, folders, options) {
         start += accepted.size;
         continue;
       }
-      const found = await chunksOf(file, start, INITIAL_SEGMENT_BYTES);
+      const found = await chunkFile(file, start, INITIAL_SEGMENT_BYTES);
       ids.push(/** @type {BlobPart} */ (found.ids));
       for (const [at, end] of found.ends.entries()) {
         pendingChunks.push({ file, start, end, id: found.ids.subarray(at * CHUNK_ID_BYTES, (at + 1) * CHUNK_ID_BYTES) });
@@ -92,7 +92,7 @@ const commitFiles = (body, key, signal) =>
  * @returns {Promise<{chunks: string[], size: number} | null>}
  */
 async function uploadSegmentIfNew(file, start, maxBytes, options, signal) {
-  const { ids } = await chunksOf(file, start, 0);
+  const { ids } = await chunkFile(file, start, 0);
   if (!(await findMissingChunks([ids.subarray(0, CHUNK_ID_BYTES)], signal)).size) return null;
   const body = file.slice(start, start + maxBytes);
   const url = `/blobs/stretches?last=${start + maxBytes >= file.size}`;
@@ -123,7 +123,7 @@ async function uploadMissingChunks(chunks, options, signal) {
   } catch (error) {
     options.sent(toSend - total);
     // Browsers report a modified file like a connection failure. Reading the file tells them apart.
-    if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunksOf(file, 0, 0);
+    if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunkFile(file, 0, 0);
     throw error;
   }
 }
