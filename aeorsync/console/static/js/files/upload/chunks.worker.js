@@ -1,9 +1,9 @@
 /** Chunks and hashes files in a worker, which keeps the page responsive. */
 import { blake3, allocateBlocks } from "./blake3.js";
-import { LARGEST, cut } from "./cutting.js";
+import { MAX_CHUNK_BYTES, cut } from "./cutting.js";
 
 const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
-const buffer = allocateBlocks(CHUNK_ID_PREFIX.length + LARGEST);
+const buffer = allocateBlocks(CHUNK_ID_PREFIX.length + MAX_CHUNK_BYTES);
 buffer.set(CHUNK_ID_PREFIX);
 
 /** @param {Uint8Array} bytes */
@@ -21,12 +21,12 @@ function computeChunkId(bytes) {
  * @param {Blob} file @param {number} start where a chunk begins @param {number} maxBytes bytes to read
  */
 async function readChunks(file, start, maxBytes) {
-  const bytes = new Uint8Array(await file.slice(start, start + Math.max(maxBytes, LARGEST)).arrayBuffer());
+  const bytes = new Uint8Array(await file.slice(start, start + Math.max(maxBytes, MAX_CHUNK_BYTES)).arrayBuffer());
   if (!bytes.length) throw new Error("the file became shorter");
   const isEnd = start + bytes.length >= file.size;
   const ids = [];
   const ends = [];
-  for (let at = 0; at < bytes.length && (isEnd || bytes.length - at >= LARGEST);) {
+  for (let at = 0; at < bytes.length && (isEnd || bytes.length - at >= MAX_CHUNK_BYTES);) {
     const end = cut(bytes, at, bytes.length);
     ids.push(...computeChunkId(bytes.subarray(at, end)));
     ends.push(start + end);

@@ -3,7 +3,7 @@
  * docs/formats.md. A file that the node already has is therefore not uploaded again.
  */
 
-export const LARGEST = 262_144;
+export const MAX_CHUNK_BYTES = 262_144;
 const [MIN_CHUNK_BYTES, AVERAGE_CHUNK_BYTES] = [65_536, 131_072];
 
 /** For each byte value, bytes 3 to 8 of the MD5 of that value repeated 64 times. Only these affect boundaries. */
@@ -59,7 +59,7 @@ const [MASK_SMALL, MASK_LARGE, MASK_LOW] = [0xd90707, 0xd90303, 0x537000];
  * @param {Uint8Array} bytes @param {number} start @param {number} end
  */
 export function cut(bytes, start, end) {
-  const size = Math.min(end - start, LARGEST);
+  const size = Math.min(end - start, MAX_CHUNK_BYTES);
   if (size <= MIN_CHUNK_BYTES) return start + size;
   // The hash has 48 bits, in two halves.
   let [high, low] = [0, 0];
