@@ -1,6 +1,6 @@
 /** Chunks and hashes files in a worker, which keeps the page responsive. */
 import { blake3, allocateBlocks } from "./blake3.js";
-import { MAX_CHUNK_BYTES, cut } from "./cutting.js";
+import { MAX_CHUNK_BYTES, findChunkEnd } from "./cutting.js";
 
 const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
 const buffer = allocateBlocks(CHUNK_ID_PREFIX.length + MAX_CHUNK_BYTES);
@@ -27,7 +27,7 @@ async function readChunks(file, start, maxBytes) {
   const ids = [];
   const ends = [];
   for (let at = 0; at < bytes.length && (isEnd || bytes.length - at >= MAX_CHUNK_BYTES);) {
-    const end = cut(bytes, at, bytes.length);
+    const end = findChunkEnd(bytes, at, bytes.length);
     ids.push(...computeChunkId(bytes.subarray(at, end)));
     ends.push(start + end);
     at = end;

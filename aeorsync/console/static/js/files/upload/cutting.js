@@ -58,7 +58,7 @@ const [MASK_SMALL, MASK_LARGE, MASK_LOW] = [0xd90707, 0xd90303, 0x537000];
  *
  * @param {Uint8Array} bytes @param {number} start @param {number} end
  */
-export function cut(bytes, start, end) {
+export function findChunkEnd(bytes, start, end) {
   const size = Math.min(end - start, MAX_CHUNK_BYTES);
   if (size <= MIN_CHUNK_BYTES) return start + size;
   // The hash has 48 bits, in two halves.
