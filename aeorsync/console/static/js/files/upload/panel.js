@@ -43,7 +43,7 @@ let autoCloseTimer = 0;
  * @param {string} into @param {import("./taken.js").Found[]} files @param {string[]} folders
  * @param {string[]} [unreadable] what this device does not let the browser read
  */
-export async function upload(into, files, folders, unreadable = []) {
+export async function startUpload(into, files, folders, unreadable = []) {
   unreadablePaths.push(...unreadable);
   if (!files.length && !folders.length) return look("");
   if (!queue.parcels.some(isPending)) clearBatches(queue.parcels.filter(({ state }) => state === "done"));
