@@ -45,11 +45,11 @@ let autoCloseTimer = 0;
  */
 export async function startUpload(into, files, folders, unreadable = []) {
   unreadablePaths.push(...unreadable);
-  if (!files.length && !folders.length) return look("");
+  if (!files.length && !folders.length) return setPreparationStatus("");
   if (!queue.parcels.some(isPending)) clearBatches(queue.parcels.filter(({ state }) => state === "done"));
   const within = (/** @type {string} */ path) => path.slice(into === "/" ? 1 : into.length + 1).split("/");
   const names = [...new Set([...files.map(({ path }) => path), ...folders].map((path) => within(path)[0]))];
-  look(t`Checking for existing files…`);
+  setPreparationStatus(t`Checking for existing files…`);
   try {
     await rejectPrivateStorePaths([...files.map(({ path }) => path), ...folders]);
     const planned = await plan(files);
@@ -68,12 +68,12 @@ export async function startUpload(into, files, folders, unreadable = []) {
   } catch (error) {
     showError(error);
   } finally {
-    look("");
+    setPreparationStatus("");
   }
 }
 
 /** Sets the preparation status. An empty text clears it. @param {string} text */
-export function look(text) {
+export function setPreparationStatus(text) {
   clearTimeout(autoCloseTimer);
   autoCloseTimer = 0;
   preparationStatus = text;
