@@ -81,7 +81,7 @@ export function setPreparationStatus(text) {
 }
 
 /** Offers to resume unfinished uploads by selecting their files again. @param {(kept: Kept) => void} choose */
-export function showUnfinished(choose) {
+export function showUnfinishedUploads(choose) {
   reselectFiles = choose;
   scheduleRender();
 }
