@@ -13,7 +13,7 @@ import { offerUndo } from "./replaced.js";
 import { plan } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
 
-/** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
+/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
 
 const MAX_ROWS = 30;
 const AUTO_CLOSE_MS = 6000;
@@ -21,8 +21,8 @@ const AUTO_CLOSE_MS = 6000;
 const REDRAW_INTERVAL_MS = 300;
 const SPEED_WINDOW_MS = 30_000;
 const queue = new Queue(() => scheduleRender());
-const isPending = (/** @type {Parcel} */ { state }) => state === "waits" || state === "goes";
-/** @param {Parcel[]} batches @param {"size" | "sent"} what */
+const isPending = (/** @type {UploadBatch} */ { state }) => state === "waits" || state === "goes";
+/** @param {UploadBatch[]} batches @param {"size" | "sent"} what */
 const sumBytes = (batches, what) => batches.reduce((all, batch) => all + batch[what], 0);
 
 /** The number of files that already existed. */
@@ -118,7 +118,7 @@ const panel = h(
   unreadableWarning,
   rows,
 );
-/** @type {Map<Parcel | string, {element: HTMLElement, state?: string, update?: () => void}>} */
+/** @type {Map<UploadBatch | string, {element: HTMLElement, state?: string, update?: () => void}>} */
 const renderedRows = new Map();
 
 function renderPanel() {
@@ -153,7 +153,7 @@ function renderPanel() {
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }
 
-/** Lists failures first, then active uploads. Existing rows are reused. @param {Parcel[]} batches @param {Kept[]} left */
+/** Lists failures first, then active uploads. Existing rows are reused. @param {UploadBatch[]} batches @param {Kept[]} left */
 function renderRows(batches, left) {
   const order = ["failed", "goes", "waits", "done"];
   const shown = order.flatMap((state) => batches.filter((batch) => batch.state === state)).slice(0, MAX_ROWS);
@@ -181,7 +181,7 @@ function renderRows(batches, left) {
     if (rows.children[at] !== element) rows.insertBefore(element, rows.children[at] ?? null);
 }
 
-/** @param {Parcel[]} batches */
+/** @param {UploadBatch[]} batches */
 const countFiles = (batches) => batches.reduce((all, batch) => all + batch.files.length, 0);
 
 /** @param {number} stored @param {number} all @param {boolean} isRunning */
@@ -195,7 +195,7 @@ const describeResult = (stored) =>
     ...(unchangedCount ? [t`${formatCount(unchangedCount, "file")} already up to date`] : []),
   ]);
 
-/** @param {Parcel[]} batches */
+/** @param {UploadBatch[]} batches */
 function describeSpeed(batches) {
   const [sent, all] = [sumBytes(batches, "sent"), sumBytes(batches, "size")];
   const now = Date.now();
@@ -216,7 +216,7 @@ function finishUploads() {
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);
 }
 
-/** @param {Parcel[]} batches */
+/** @param {UploadBatch[]} batches */
 function clearBatches(batches) {
   unchangedCount = 0;
   queue.stop([...batches]);

@@ -17,7 +17,7 @@ import { deliver } from "./sending.js";
  * @property {number} left files that are not stored yet
  * @property {number} bytes of those
  *
- * @typedef {object} Parcel
+ * @typedef {object} UploadBatch
  * @property {Upload} upload
  * @property {Planned[]} files
  * @property {string[]} folders
@@ -38,7 +38,7 @@ const RETRY_DELAYS_MS = { first: 500, longest: 8000 };
 const TRANSIENT_STATUSES = new Set([0, 429, 502, 503, 504]);
 
 export class Queue {
-  /** @type {Parcel[]} */
+  /** @type {UploadBatch[]} */
   parcels = [];
   /** The reason uploads are stalled, if any. */
   trouble = "";
@@ -60,7 +60,7 @@ export class Queue {
   /** @param {Upload} upload @param {Planned[]} files @param {string[]} folders */
   add(upload, files, folders) {
     const usesBatches = files.length > MAX_UNBATCHED_FILES;
-    /** @type {Parcel | null} */
+    /** @type {UploadBatch | null} */
     let open = folders.length ? this.#createBatch(upload, [], folders) : null;
     for (const one of files) {
       const { size } = one.file;
@@ -81,7 +81,7 @@ export class Queue {
   #createBatch(upload, files, folders) {
     const size = files.reduce((sum, { file }) => sum + file.size, 0);
     const abortController = new AbortController();
-    /** @type {Parcel} */
+    /** @type {UploadBatch} */
     const batch = {
       ...{ upload, files, folders, size, sent: 0, abortController },
       ...{ state: "waits", problem: "", conflicts: [], replaced: [] },
@@ -92,7 +92,7 @@ export class Queue {
 
   async #startNextBatch() {
     // One extra small batch may start while only large ones are active.
-    const isSmall = (/** @type {Parcel} */ { size }) => size <= BATCH_LIMITS.bytes;
+    const isSmall = (/** @type {UploadBatch} */ { size }) => size <= BATCH_LIMITS.bytes;
     const isFull = this.#activeCount >= MAX_CONCURRENT_BATCHES;
     if (isFull && this.parcels.some((one) => one.state === "goes" && isSmall(one))) return;
     const batch = this.parcels.find((one) => one.state === "waits" && (!isFull || isSmall(one)));
@@ -107,7 +107,7 @@ export class Queue {
     this.#startNextBatch();
   }
 
-  /** @param {Parcel} batch */
+  /** @param {UploadBatch} batch */
   async #sendBatch(batch) {
     const { signal } = batch.abortController;
     const sent = (/** @type {number} */ bytes) => {
@@ -136,14 +136,14 @@ export class Queue {
     }
   }
 
-  /** @param {Parcel} batch */
+  /** @param {UploadBatch} batch */
   #splitBatch(batch) {
     for (const folder of batch.folders) this.#createBatch(batch.upload, [], [folder]);
     for (const one of batch.files) this.#createBatch(batch.upload, [one], []);
     this.parcels = this.parcels.filter((other) => other !== batch);
   }
 
-  /** @param {Parcel} batch */
+  /** @param {UploadBatch} batch */
   #subtractFromRemaining(batch) {
     batch.upload.left -= batch.files.length;
     batch.upload.bytes -= batch.size;
@@ -189,7 +189,7 @@ export class Queue {
     this.onChanged();
   }
 
-  /** Cancels batches. The node discards their chunks automatically. @param {Parcel[]} batches */
+  /** Cancels batches. The node discards their chunks automatically. @param {UploadBatch[]} batches */
   stop(batches) {
     for (const batch of batches) {
       if (batch.state !== "done") this.#subtractFromRemaining(batch);
@@ -201,7 +201,7 @@ export class Queue {
     this.onChanged();
   }
 
-  /** @param {Parcel} batch */
+  /** @param {UploadBatch} batch */
   again(batch) {
     batch.state = "waits";
     batch.sent = 0;

@@ -6,7 +6,7 @@ import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
 
-/** @typedef {import("./queue.js").Parcel} Parcel @typedef {import("./unfinished.js").Kept} Kept */
+/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
 
 /** @param {import("../../parts/icons.js").IconName} iconName @param {string} label @param {() => void} onclick */
 export const button = (iconName, label, onclick) =>
@@ -15,7 +15,7 @@ export const button = (iconName, label, onclick) =>
 /**
  * Rebuilds the row only when its state changes, because replacing a button during a click loses the click.
  *
- * @param {Parcel} batch @param {{stop: () => void, again: () => void}} actions
+ * @param {UploadBatch} batch @param {{stop: () => void, again: () => void}} actions
  * @returns {{element: HTMLElement, state: string, update: () => void}}
  */
 export function parcelRow(batch, actions) {
