@@ -24,7 +24,7 @@ import { deliver } from "./sending.js";
  * @property {number} size
  * @property {number} sent
  * @property {"waits" | "goes" | "done" | "failed"} state
- * @property {string} problem
+ * @property {string} errorMessage
  * @property {string[]} conflicts paths that somebody else wrote meanwhile
  * @property {import("./replaced.js").Replaced[]} replaced
  * @property {AbortController} abortController
@@ -84,7 +84,7 @@ export class Queue {
     /** @type {UploadBatch} */
     const batch = {
       ...{ upload, files, folders, size, sent: 0, abortController },
-      ...{ state: "waits", problem: "", conflicts: [], replaced: [] },
+      ...{ state: "waits", errorMessage: "", conflicts: [], replaced: [] },
     };
     this.parcels.push(batch);
     return batch;
@@ -132,7 +132,7 @@ export class Queue {
       // A rejected file must not block the rest of its batch. Chunks already sent remain on the node.
       if (batch.files.length + batch.folders.length > 1) return this.#splitBatch(batch);
       batch.state = "failed";
-      batch.problem = String(/** @type {Error} */ (explainForbiddenWrite(error)).message);
+      batch.errorMessage = String(/** @type {Error} */ (explainForbiddenWrite(error)).message);
     }
   }
 
@@ -205,7 +205,7 @@ export class Queue {
   again(batch) {
     batch.state = "waits";
     batch.sent = 0;
-    batch.problem = "";
+    batch.errorMessage = "";
     this.onChanged();
     this.#startNextBatch();
   }

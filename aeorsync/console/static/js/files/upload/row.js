@@ -31,7 +31,7 @@ export function parcelRow(batch, actions) {
       waits: t`Queued · ${formatSize(all)}`,
       goes: batch.sent < all ? t`${formatSize(batch.sent)} of ${formatSize(all)}` : t`Saving…`,
       done: t`Uploaded · ${formatSize(all)}`,
-      failed: batch.problem,
+      failed: batch.errorMessage,
     }[state];
   };
   update();
