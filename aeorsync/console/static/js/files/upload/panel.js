@@ -7,7 +7,7 @@ import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
-import { Queue } from "./queue.js";
+import { UploadQueue } from "./queue.js";
 import { button, parcelRow, remainder } from "./row.js";
 import { offerUndo } from "./replaced.js";
 import { plan } from "./taken.js";
@@ -20,7 +20,7 @@ const AUTO_CLOSE_MS = 6000;
 /** Milliseconds between redraws. */
 const REDRAW_INTERVAL_MS = 300;
 const SPEED_WINDOW_MS = 30_000;
-const queue = new Queue(() => scheduleRender());
+const queue = new UploadQueue(() => scheduleRender());
 const isPending = (/** @type {UploadBatch} */ { state }) => state === "waits" || state === "goes";
 /** @param {UploadBatch[]} batches @param {"size" | "sent"} what */
 const sumBytes = (batches, what) => batches.reduce((all, batch) => all + batch[what], 0);

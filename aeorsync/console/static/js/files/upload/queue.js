@@ -37,7 +37,7 @@ const BATCH_LIMITS = { files: 200, bytes: 4 * SMALL_FILE_BYTES };
 const RETRY_DELAYS_MS = { first: 500, longest: 8000 };
 const TRANSIENT_STATUSES = new Set([0, 429, 502, 503, 504]);
 
-export class Queue {
+export class UploadQueue {
   /** @type {UploadBatch[]} */
   parcels = [];
   /** The reason uploads are stalled, if any. */
