@@ -46,7 +46,7 @@ let autoCloseTimer = 0;
 export async function startUpload(into, files, folders, unreadable = []) {
   unreadablePaths.push(...unreadable);
   if (!files.length && !folders.length) return setPreparationStatus("");
-  if (!queue.parcels.some(isPending)) clearBatches(queue.parcels.filter(({ state }) => state === "done"));
+  if (!queue.batches.some(isPending)) clearBatches(queue.batches.filter(({ state }) => state === "done"));
   const within = (/** @type {string} */ path) => path.slice(into === "/" ? 1 : into.length + 1).split("/");
   const names = [...new Set([...files.map(({ path }) => path), ...folders].map((path) => within(path)[0]))];
   setPreparationStatus(t`Checking for existing files…`);
@@ -105,8 +105,8 @@ const unreadableWarning = h("p", { class: "hint", role: "alert" });
 const overflowRow = h("li", { class: "soft" });
 const pauseButton = button("pause", t`Pause uploads`, () => queue.pause());
 const resumeButton = button("play", t`Resume uploads`, () => queue.resume());
-const cancelButton = button("close", t`Cancel all uploads`, () => queue.stop(queue.parcels.filter(isPending)));
-const closeButton = button("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.parcels)));
+const cancelButton = button("close", t`Cancel all uploads`, () => queue.stop(queue.batches.filter(isPending)));
+const closeButton = button("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.batches)));
 const rows = h("ul", { class: "lines" });
 const panel = h(
   "section",
@@ -122,7 +122,7 @@ const panel = h(
 const renderedRows = new Map();
 
 function renderPanel() {
-  const { parcels: batches } = queue;
+  const { batches } = queue;
   const open = batches.filter(isPending);
   const isDone = !open.length && !preparationStatus;
   const left = reselectFiles ? unfinished() : [];
@@ -210,9 +210,9 @@ function describeSpeed(batches) {
 
 function finishUploads() {
   remember();
-  offerUndo(queue.parcels.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
+  offerUndo(queue.batches.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
   announce(`${title.textContent}.`);
-  const done = queue.parcels.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
+  const done = queue.batches.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);
 }
 

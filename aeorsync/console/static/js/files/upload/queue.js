@@ -39,7 +39,7 @@ const TRANSIENT_STATUSES = new Set([0, 429, 502, 503, 504]);
 
 export class UploadQueue {
   /** @type {UploadBatch[]} */
-  parcels = [];
+  batches = [];
   /** The reason uploads are stalled, if any. */
   trouble = "";
   #activeCount = 0;
@@ -86,7 +86,7 @@ export class UploadQueue {
       ...{ upload, files, folders, size, sent: 0, abortController },
       ...{ state: "waits", errorMessage: "", conflicts: [], replaced: [] },
     };
-    this.parcels.push(batch);
+    this.batches.push(batch);
     return batch;
   }
 
@@ -94,8 +94,8 @@ export class UploadQueue {
     // One extra small batch may start while only large ones are active.
     const isSmall = (/** @type {UploadBatch} */ { size }) => size <= BATCH_LIMITS.bytes;
     const isFull = this.#activeCount >= MAX_CONCURRENT_BATCHES;
-    if (isFull && this.parcels.some((one) => one.state === "goes" && isSmall(one))) return;
-    const batch = this.parcels.find((one) => one.state === "waits" && (!isFull || isSmall(one)));
+    if (isFull && this.batches.some((one) => one.state === "goes" && isSmall(one))) return;
+    const batch = this.batches.find((one) => one.state === "waits" && (!isFull || isSmall(one)));
     if (!batch) return;
     this.#activeCount += 1;
     batch.state = "goes";
@@ -140,7 +140,7 @@ export class UploadQueue {
   #splitBatch(batch) {
     for (const folder of batch.folders) this.#createBatch(batch.upload, [], [folder]);
     for (const one of batch.files) this.#createBatch(batch.upload, [one], []);
-    this.parcels = this.parcels.filter((other) => other !== batch);
+    this.batches = this.batches.filter((other) => other !== batch);
   }
 
   /** @param {UploadBatch} batch */
@@ -195,7 +195,7 @@ export class UploadQueue {
       if (batch.state !== "done") this.#subtractFromRemaining(batch);
       batch.abortController.abort();
     }
-    this.parcels = this.parcels.filter((batch) => !batches.includes(batch));
+    this.batches = this.batches.filter((batch) => !batches.includes(batch));
     // Also wake the batches that are waiting for the pause to end.
     if (this.isPaused) for (const wake of this.#resumeCallbacks.splice(0)) wake();
     this.onChanged();
