@@ -136,7 +136,7 @@ function renderPanel() {
     (batches.length || unchangedCount ? describeResult(stored) : t`Unfinished upload`);
   progress.hidden = speedLine.hidden = !open.length;
   progress.value = sumBytes(batches, "size") ? sumBytes(batches, "sent") / sumBytes(batches, "size") : 0;
-  speedLine.textContent = queue.trouble || (queue.isPaused ? t`Paused. Data already uploaded is kept.` : describeSpeed(batches));
+  speedLine.textContent = queue.stallReason || (queue.isPaused ? t`Paused. Data already uploaded is kept.` : describeSpeed(batches));
   pauseButton.hidden = !open.length || queue.isPaused;
   resumeButton.hidden = !open.length || !queue.isPaused;
   cancelButton.hidden = !open.length;

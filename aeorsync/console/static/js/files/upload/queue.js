@@ -41,7 +41,7 @@ export class UploadQueue {
   /** @type {UploadBatch[]} */
   batches = [];
   /** The reason uploads are stalled, if any. */
-  trouble = "";
+  stallReason = "";
   #activeCount = 0;
   /** Aborts active requests when the user pauses. @type {AbortController | null} null while paused */
   #pauseController = new AbortController();
@@ -164,13 +164,13 @@ export class UploadQueue {
       const pauseSignal = /** @type {AbortController} */ (this.#pauseController).signal;
       try {
         const done = await work(AbortSignal.any([cancelSignal, pauseSignal]));
-        this.trouble = "";
+        this.stallReason = "";
         return done;
       } catch (error) {
         if (cancelSignal.aborted) throw error;
         if (isAbortError(error)) continue;
         if (!TRANSIENT_STATUSES.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
-        this.trouble = t`The node is not responding. The upload will resume automatically.`;
+        this.stallReason = t`The node is not responding. The upload will resume automatically.`;
         this.onChanged();
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
