@@ -163,7 +163,7 @@ function renderRows(batches, left) {
     const old = renderedRows.get(batch);
     if (old?.state === batch.state) old.update?.();
     else {
-      const actions = { stop: () => queue.stop([batch]), again: () => queue.again(batch) };
+      const actions = { stop: () => queue.stop([batch]), again: () => queue.retry(batch) };
       const row = parcelRow(batch, actions);
       old?.element.remove();
       renderedRows.set(batch, row);

@@ -202,7 +202,7 @@ export class UploadQueue {
   }
 
   /** @param {UploadBatch} batch */
-  again(batch) {
+  retry(batch) {
     batch.state = "waits";
     batch.sent = 0;
     batch.errorMessage = "";
