@@ -105,7 +105,7 @@ const unreadableWarning = h("p", { class: "hint", role: "alert" });
 const overflowRow = h("li", { class: "soft" });
 const pauseButton = button("pause", t`Pause uploads`, () => queue.pause());
 const resumeButton = button("play", t`Resume uploads`, () => queue.resume());
-const cancelButton = button("close", t`Cancel all uploads`, () => queue.stop(queue.batches.filter(isPending)));
+const cancelButton = button("close", t`Cancel all uploads`, () => queue.cancel(queue.batches.filter(isPending)));
 const closeButton = button("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.batches)));
 const rows = h("ul", { class: "lines" });
 const panel = h(
@@ -163,7 +163,7 @@ function renderRows(batches, left) {
     const old = renderedRows.get(batch);
     if (old?.state === batch.state) old.update?.();
     else {
-      const actions = { stop: () => queue.stop([batch]), again: () => queue.retry(batch) };
+      const actions = { stop: () => queue.cancel([batch]), again: () => queue.retry(batch) };
       const row = parcelRow(batch, actions);
       old?.element.remove();
       renderedRows.set(batch, row);
@@ -219,5 +219,5 @@ function finishUploads() {
 /** @param {UploadBatch[]} batches */
 function clearBatches(batches) {
   unchangedCount = 0;
-  queue.stop([...batches]);
+  queue.cancel([...batches]);
 }

@@ -190,7 +190,7 @@ export class UploadQueue {
   }
 
   /** Cancels batches. The node discards their chunks automatically. @param {UploadBatch[]} batches */
-  stop(batches) {
+  cancel(batches) {
     for (const batch of batches) {
       if (batch.state !== "done") this.#subtractFromRemaining(batch);
       batch.abortController.abort();
