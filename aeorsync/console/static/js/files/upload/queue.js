@@ -26,7 +26,7 @@ import { deliver } from "./sending.js";
  * @property {"waits" | "goes" | "done" | "failed"} state
  * @property {string} errorMessage
  * @property {string[]} conflicts paths that somebody else wrote meanwhile
- * @property {import("./replaced.js").Replaced[]} replaced
+ * @property {import("./replaced.js").ReplacedFile[]} replaced
  * @property {AbortController} abortController
  */
 

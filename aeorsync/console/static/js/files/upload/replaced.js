@@ -7,9 +7,9 @@ import { offerUndo } from "../../parts/undo.js";
 import { baseName, formatCount } from "../../parts/words.js";
 import { runForEach } from "../each.js";
 
-/** @typedef {{path: string, version: string, hash: string}} Replaced `version`: what was written; `hash`: of what was there */
+/** @typedef {{path: string, version: string, hash: string}} ReplacedFile `version`: what was written; `hash`: of what was there */
 
-/** @param {Replaced[]} replaced */
+/** @param {ReplacedFile[]} replaced */
 export async function offerUndo(replaced) {
   /** @type {import("../../history/bringing-back.js").Change[]} */
   const changes = [];
