@@ -9,7 +9,7 @@ import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
 import { button, parcelRow, remainder } from "./row.js";
-import { offerUndo } from "./replaced.js";
+import { offerUndoReplacement } from "./replaced.js";
 import { plan } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
 
@@ -210,7 +210,7 @@ function describeSpeed(batches) {
 
 function finishUploads() {
   remember();
-  offerUndo(queue.batches.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
+  offerUndoReplacement(queue.batches.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
   announce(`${title.textContent}.`);
   const done = queue.batches.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);

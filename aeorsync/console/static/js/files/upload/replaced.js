@@ -10,7 +10,7 @@ import { runForEach } from "../each.js";
 /** @typedef {{path: string, version: string, hash: string}} ReplacedFile `version`: what was written; `hash`: of what was there */
 
 /** @param {ReplacedFile[]} replaced */
-export async function offerUndo(replaced) {
+export async function offerUndoReplacement(replaced) {
   /** @type {import("../../history/bringing-back.js").Change[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
