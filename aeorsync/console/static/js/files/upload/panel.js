@@ -8,7 +8,7 @@ import { formatNumber, formatList, baseName, formatSize, formatCount } from "../
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
-import { button, parcelRow, remainder } from "./row.js";
+import { iconButton, parcelRow, remainder } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { plan } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
@@ -103,10 +103,10 @@ const speedLine = h("p", { class: "soft" });
 const conflictWarning = h("p", { class: "hint" });
 const unreadableWarning = h("p", { class: "hint", role: "alert" });
 const overflowRow = h("li", { class: "soft" });
-const pauseButton = button("pause", t`Pause uploads`, () => queue.pause());
-const resumeButton = button("play", t`Resume uploads`, () => queue.resume());
-const cancelButton = button("close", t`Cancel all uploads`, () => queue.cancel(queue.batches.filter(isPending)));
-const closeButton = button("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.batches)));
+const pauseButton = iconButton("pause", t`Pause uploads`, () => queue.pause());
+const resumeButton = iconButton("play", t`Resume uploads`, () => queue.resume());
+const cancelButton = iconButton("close", t`Cancel all uploads`, () => queue.cancel(queue.batches.filter(isPending)));
+const closeButton = iconButton("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.batches)));
 const rows = h("ul", { class: "lines" });
 const panel = h(
   "section",

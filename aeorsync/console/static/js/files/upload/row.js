@@ -9,7 +9,7 @@ import { displayName } from "../names.js";
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
 
 /** @param {import("../../parts/icons.js").IconName} iconName @param {string} label @param {() => void} onclick */
-export const button = (iconName, label, onclick) =>
+export const iconButton = (iconName, label, onclick) =>
   h("button", { class: "quiet only-icon", "aria-label": label, title: label, onclick }, icon(iconName));
 
 /**
@@ -41,7 +41,7 @@ export function parcelRow(batch, actions) {
     icon(state === "done" ? "check" : state === "failed" ? "alert" : "upload"),
     h("div", { class: "grow" }, h("strong", { class: "clip", dir: "auto", title: name }, name), progress, line),
     state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: actions.again }, t`Retry`),
-    state !== "done" && button("close", t`Cancel upload of ${name}`, actions.stop),
+    state !== "done" && iconButton("close", t`Cancel upload of ${name}`, actions.stop),
   );
   return { element, state, update };
 }
