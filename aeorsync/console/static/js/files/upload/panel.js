@@ -8,7 +8,7 @@ import { formatNumber, formatList, baseName, formatSize, formatCount } from "../
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
-import { iconButton, parcelRow, remainder } from "./row.js";
+import { iconButton, batchRow, remainder } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { plan } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
@@ -164,7 +164,7 @@ function renderRows(batches, left) {
     if (old?.state === batch.state) old.update?.();
     else {
       const actions = { stop: () => queue.cancel([batch]), again: () => queue.retry(batch) };
-      const row = parcelRow(batch, actions);
+      const row = batchRow(batch, actions);
       old?.element.remove();
       renderedRows.set(batch, row);
     }

@@ -18,7 +18,7 @@ export const iconButton = (iconName, label, onclick) =>
  * @param {UploadBatch} batch @param {{stop: () => void, again: () => void}} actions
  * @returns {{element: HTMLElement, state: string, update: () => void}}
  */
-export function parcelRow(batch, actions) {
+export function batchRow(batch, actions) {
   const { files, folders, state, size: all } = batch;
   const more = files.length + folders.length - 1;
   const first = displayName(baseName(files[0]?.path ?? folders[0]));
