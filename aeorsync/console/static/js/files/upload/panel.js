@@ -8,7 +8,7 @@ import { formatNumber, formatList, baseName, formatSize, formatCount } from "../
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
-import { iconButton, batchRow, remainder } from "./row.js";
+import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { plan } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
@@ -171,7 +171,7 @@ function renderRows(batches, left) {
   }
   for (const kept of left) {
     const actions = { choose: () => reselectFiles?.(kept), forget: () => (forget(kept.id), scheduleRender()) };
-    if (!renderedRows.has(kept.id)) renderedRows.set(kept.id, { element: remainder(kept, actions) });
+    if (!renderedRows.has(kept.id)) renderedRows.set(kept.id, { element: unfinishedUploadRow(kept, actions) });
   }
   overflowRow.textContent = batches.length > shown.length ? t`and ${formatNumber(batches.length - shown.length)} more` : "";
   const elements = [...wanted].map((key) => /** @type {HTMLElement} */ (renderedRows.get(key)?.element));

@@ -47,7 +47,7 @@ export function batchRow(batch, actions) {
 }
 
 /** @param {Kept} record @param {{choose: () => void, forget: () => void}} actions */
-export const remainder = (record, actions) =>
+export const unfinishedUploadRow = (record, actions) =>
   h(
     "li",
     { class: "remainder" },
