@@ -9,7 +9,7 @@ import { SMALL_FILE_BYTES } from "./cutter.js";
 import { deliver } from "./sending.js";
 
 /**
- * @typedef {import("./sending.js").Planned} Planned
+ * @typedef {import("./sending.js").PlannedFile} PlannedFile
  * @typedef {object} Upload what somebody dropped or chose at once
  * @property {string} into the folder it goes to
  * @property {string[]} names what was dropped
@@ -19,7 +19,7 @@ import { deliver } from "./sending.js";
  *
  * @typedef {object} UploadBatch
  * @property {Upload} upload
- * @property {Planned[]} files
+ * @property {PlannedFile[]} files
  * @property {string[]} folders
  * @property {number} size
  * @property {number} sent
@@ -57,7 +57,7 @@ export class UploadQueue {
     return !this.#pauseController;
   }
 
-  /** @param {Upload} upload @param {Planned[]} files @param {string[]} folders */
+  /** @param {Upload} upload @param {PlannedFile[]} files @param {string[]} folders */
   add(upload, files, folders) {
     const usesBatches = files.length > MAX_UNBATCHED_FILES;
     /** @type {UploadBatch | null} */
@@ -77,7 +77,7 @@ export class UploadQueue {
     for (let n = this.#activeCount; n <= MAX_CONCURRENT_BATCHES; n += 1) this.#startNextBatch();
   }
 
-  /** @param {Upload} upload @param {Planned[]} files @param {string[]} folders */
+  /** @param {Upload} upload @param {PlannedFile[]} files @param {string[]} folders */
   #createBatch(upload, files, folders) {
     const size = files.reduce((sum, { file }) => sum + file.size, 0);
     const abortController = new AbortController();

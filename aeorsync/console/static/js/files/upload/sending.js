@@ -9,7 +9,7 @@ import { t } from "../../parts/texts.js";
 import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
 
 /**
- * @typedef {{file: File, path: string, base: string | null, hash?: string}} Planned `base` and `hash`: ETag and content of
+ * @typedef {{file: File, path: string, base: string | null, hash?: string}} PlannedFile `base` and `hash`: ETag and content of
  *   what it replaces
  * @typedef {{file: File, start: number, end: number, id: Uint8Array}} Chunk
  * @typedef {object} TransferOptions
@@ -26,7 +26,7 @@ const CHUNK_ID_BYTES = 32;
 const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
 const EMPTY_FRAME_BODY = 0x80;
 
-/** @param {Planned[]} files @param {string[]} folders @param {TransferOptions} options */
+/** @param {PlannedFile[]} files @param {string[]} folders @param {TransferOptions} options */
 export async function deliver(files, folders, options) {
   /** @type {Chunk[]} */
   let pendingChunks = [];

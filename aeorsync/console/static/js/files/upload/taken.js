@@ -9,7 +9,7 @@ import { isPrivateMarker, privateFolderError } from "../private.js";
 
 /**
  * @typedef {{file: File, path: string}} Found
- * @typedef {import("./sending.js").Planned} Planned
+ * @typedef {import("./sending.js").PlannedFile} PlannedFile
  * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} ExistingFile
  * @typedef {"replace" | "both" | "skip"} OverwriteChoice
  */
@@ -20,10 +20,10 @@ const MAX_PATHS_PER_REQUEST = 5000;
  * Decides which files to upload, and to which paths.
  *
  * @param {Found[]} files
- * @returns {Promise<{files: Planned[], same: number}>} `same`: how many are there as they are here
+ * @returns {Promise<{files: PlannedFile[], same: number}>} `same`: how many are there as they are here
  */
 export async function plan(files) {
-  /** @type {Planned[]} */
+  /** @type {PlannedFile[]} */
   const planned = [];
   /** @type {[Found, ExistingFile][]} */
   const collisions = [];
