@@ -118,7 +118,7 @@ export class UploadQueue {
       const response = await deliver(batch.files, batch.folders, {
         signal,
         sent,
-        insist: (work) => this.#retryUntilDone(signal, work),
+        retry: (work) => this.#retryUntilDone(signal, work),
       });
       batch.conflicts = response.files.filter((file) => file.conflict).map((file) => file.path);
       batch.replaced = response.files.flatMap(({ path, version, conflict }, at) => {

@@ -15,7 +15,7 @@ import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
  * @typedef {object} TransferOptions
  * @property {AbortSignal} signal
  * @property {(bytes: number) => void} sent more bytes that the node has by now; negative where it lost some
- * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} insist does it again after a broken connection
+ * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} retry does it again after a broken connection
  */
 
 /** The target size of a request, in bytes. */
@@ -36,7 +36,7 @@ export async function deliver(files, folders, options) {
     await inFlight;
     const chunks = pendingChunks;
     pendingChunks = [];
-    inFlight = options.insist((signal) => uploadMissingChunks(chunks, options, signal));
+    inFlight = options.retry((signal) => uploadMissingChunks(chunks, options, signal));
     inFlight.catch(() => {});
   };
   /** @type {Record<string, unknown>[]} */
@@ -48,7 +48,7 @@ export async function deliver(files, folders, options) {
       options.signal.throwIfAborted();
       const startedAt = performance.now();
       const isLong = file.size - start >= SMALL_FILE_BYTES;
-      const accepted = isLong && (await options.insist((signal) => uploadSegmentIfNew(file, start, maxBytes, options, signal)));
+      const accepted = isLong && (await options.retry((signal) => uploadSegmentIfNew(file, start, maxBytes, options, signal)));
       maxBytes = accepted && performance.now() - startedAt < FAST_REQUEST_MS ? Math.min(2 * maxBytes, MAX_SEGMENT_BYTES) : INITIAL_SEGMENT_BYTES;
       if (accepted) {
         ids.push(Uint8Array.from(accepted.chunks.join("").match(/../g) ?? [], (digits) => parseInt(digits, 16)));
@@ -75,7 +75,7 @@ export async function deliver(files, folders, options) {
   await inFlight;
   const key = crypto.getRandomValues(new BigUint64Array(2)).join("-");
   const body = { files: fileRecords, folders: folders.map((path) => ({ path })) };
-  return options.insist((signal) => commitFiles(body, key, signal));
+  return options.retry((signal) => commitFiles(body, key, signal));
 }
 
 /**
