@@ -117,7 +117,7 @@ export class UploadQueue {
     try {
       const response = await deliver(batch.files, batch.folders, {
         signal,
-        sent,
+        onProgress: sent,
         retry: (work) => this.#retryUntilDone(signal, work),
       });
       batch.conflicts = response.files.filter((file) => file.conflict).map((file) => file.path);

@@ -14,7 +14,7 @@ import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
  * @typedef {{file: File, start: number, end: number, id: Uint8Array}} Chunk
  * @typedef {object} TransferOptions
  * @property {AbortSignal} signal
- * @property {(bytes: number) => void} sent more bytes that the node has by now; negative where it lost some
+ * @property {(bytes: number) => void} onProgress more bytes that the node has by now; negative where it lost some
  * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} retry does it again after a broken connection
  */
 
@@ -96,9 +96,9 @@ async function uploadSegmentIfNew(file, start, maxBytes, options, signal) {
   if (!(await findMissingChunks([ids.subarray(0, CHUNK_ID_BYTES)], signal)).size) return null;
   const body = file.slice(start, start + maxBytes);
   const url = `/blobs/stretches?last=${start + maxBytes >= file.size}`;
-  const accepted = await postWithProgress(url, body, body.size, options.sent, signal);
+  const accepted = await postWithProgress(url, body, body.size, options.onProgress, signal);
   // Bytes after the last complete chunk are resent with the next segment.
-  options.sent(accepted.size - body.size);
+  options.onProgress(accepted.size - body.size);
   return accepted;
 }
 
@@ -116,12 +116,12 @@ async function uploadMissingChunks(chunks, options, signal) {
   const wanted = chunks.filter(({ id }) => missing.delete(splitChunkIds(id)[0]));
   const total = chunks.reduce((size, { start, end }) => size + end - start, 0);
   const toSend = wanted.reduce((size, { start, end }) => size + end - start, 0);
-  options.sent(total - toSend);
+  options.onProgress(total - toSend);
   if (!toSend) return;
   try {
-    await postWithProgress("/blobs/chunks", encodeFrames(wanted), toSend, options.sent, signal);
+    await postWithProgress("/blobs/chunks", encodeFrames(wanted), toSend, options.onProgress, signal);
   } catch (error) {
-    options.sent(toSend - total);
+    options.onProgress(toSend - total);
     // Browsers report a modified file like a connection failure. Reading the file tells them apart.
     if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunkFile(file, 0, 0);
     throw error;
