@@ -6,7 +6,7 @@ import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
 import { explainForbiddenWrite } from "../actions.js";
 import { SMALL_FILE_BYTES } from "./cutter.js";
-import { deliver } from "./sending.js";
+import { uploadFiles } from "./sending.js";
 
 /**
  * @typedef {import("./sending.js").PlannedFile} PlannedFile
@@ -115,7 +115,7 @@ export class UploadQueue {
       this.onChanged();
     };
     try {
-      const response = await deliver(batch.files, batch.folders, {
+      const response = await uploadFiles(batch.files, batch.folders, {
         signal,
         onProgress: sent,
         retry: (work) => this.#retryUntilDone(signal, work),

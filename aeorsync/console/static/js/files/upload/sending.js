@@ -27,7 +27,7 @@ const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
 const EMPTY_FRAME_BODY = 0x80;
 
 /** @param {PlannedFile[]} files @param {string[]} folders @param {TransferOptions} options */
-export async function deliver(files, folders, options) {
+export async function uploadFiles(files, folders, options) {
   /** @type {Chunk[]} */
   let pendingChunks = [];
   let inFlight = Promise.resolve();
