@@ -40,7 +40,7 @@ let autoCloseTimer = 0;
 /**
  * Uploads dropped or selected files.
  *
- * @param {string} into @param {import("./taken.js").Found[]} files @param {string[]} folders
+ * @param {string} into @param {import("./taken.js").LocalFile[]} files @param {string[]} folders
  * @param {string[]} [unreadable] what this device does not let the browser read
  */
 export async function startUpload(into, files, folders, unreadable = []) {

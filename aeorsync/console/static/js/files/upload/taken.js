@@ -8,7 +8,7 @@ import { displayName } from "../names.js";
 import { isPrivateMarker, privateFolderError } from "../private.js";
 
 /**
- * @typedef {{file: File, path: string}} Found
+ * @typedef {{file: File, path: string}} LocalFile
  * @typedef {import("./sending.js").PlannedFile} PlannedFile
  * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} ExistingFile
  * @typedef {"replace" | "both" | "skip"} OverwriteChoice
@@ -19,13 +19,13 @@ const MAX_PATHS_PER_REQUEST = 5000;
 /**
  * Decides which files to upload, and to which paths.
  *
- * @param {Found[]} files
+ * @param {LocalFile[]} files
  * @returns {Promise<{files: PlannedFile[], same: number}>} `same`: how many are there as they are here
  */
 export async function plan(files) {
   /** @type {PlannedFile[]} */
   const planned = [];
-  /** @type {[Found, ExistingFile][]} */
+  /** @type {[LocalFile, ExistingFile][]} */
   const collisions = [];
   let same = 0;
   const existing = await fetchExistingFiles(files.map(({ path }) => path));
@@ -76,7 +76,7 @@ async function findUnusedPath(path, uploadPaths) {
   }
 }
 
-/** @param {Found} one @param {ExistingFile} old @param {number} remainingCount @returns {Promise<{choice: OverwriteChoice, isForAll: boolean}>} */
+/** @param {LocalFile} one @param {ExistingFile} old @param {number} remainingCount @returns {Promise<{choice: OverwriteChoice, isForAll: boolean}>} */
 function askOverwriteChoice({ file, path }, old, remainingCount) {
   return new Promise((resolve) => {
     /** @type {OverwriteChoice} */
