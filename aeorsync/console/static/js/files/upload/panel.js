@@ -10,7 +10,7 @@ import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
-import { plan } from "./taken.js";
+import { planUpload } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
@@ -52,7 +52,7 @@ export async function startUpload(into, files, folders, unreadable = []) {
   setPreparationStatus(t`Checking for existing files…`);
   try {
     await rejectPrivateStorePaths([...files.map(({ path }) => path), ...folders]);
-    const planned = await plan(files);
+    const planned = await planUpload(files);
     unchangedCount += planned.same;
     const upload = {
       into,

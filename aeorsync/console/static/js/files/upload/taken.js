@@ -22,7 +22,7 @@ const MAX_PATHS_PER_REQUEST = 5000;
  * @param {LocalFile[]} files
  * @returns {Promise<{files: PlannedFile[], same: number}>} `same`: how many are there as they are here
  */
-export async function plan(files) {
+export async function planUpload(files) {
   /** @type {PlannedFile[]} */
   const planned = [];
   /** @type {[LocalFile, ExistingFile][]} */
