@@ -13,7 +13,7 @@ import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./taken.js";
 import { follow, forget, remember, unfinished } from "./unfinished.js";
 
-/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
+/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
 const MAX_ROWS = 30;
 const AUTO_CLOSE_MS = 6000;
@@ -80,12 +80,12 @@ export function setPreparationStatus(text) {
   scheduleRender();
 }
 
-/** Offers to resume unfinished uploads by selecting their files again. @param {(kept: Kept) => void} choose */
+/** Offers to resume unfinished uploads by selecting their files again. @param {(kept: UploadRecord) => void} choose */
 export function showUnfinishedUploads(choose) {
   reselectFiles = choose;
   scheduleRender();
 }
-/** @type {((record: Kept) => void) | null} */
+/** @type {((record: UploadRecord) => void) | null} */
 let reselectFiles = null;
 
 /** Throttles redraws, since updating a progress bar on every frame costs more than the upload. */
@@ -153,7 +153,7 @@ function renderPanel() {
   if (isDone && batches.length + unchangedCount && !autoCloseTimer) finishUploads();
 }
 
-/** Lists failures first, then active uploads. Existing rows are reused. @param {UploadBatch[]} batches @param {Kept[]} left */
+/** Lists failures first, then active uploads. Existing rows are reused. @param {UploadBatch[]} batches @param {UploadRecord[]} left */
 function renderRows(batches, left) {
   const order = ["failed", "goes", "waits", "done"];
   const shown = order.flatMap((state) => batches.filter((batch) => batch.state === state)).slice(0, MAX_ROWS);

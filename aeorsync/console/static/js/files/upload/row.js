@@ -6,7 +6,7 @@ import { t } from "../../parts/texts.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
 
-/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").Kept} Kept */
+/** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
 /** @param {import("../../parts/icons.js").IconName} iconName @param {string} label @param {() => void} onclick */
 export const iconButton = (iconName, label, onclick) =>
@@ -46,7 +46,7 @@ export function batchRow(batch, actions) {
   return { element, state, update };
 }
 
-/** @param {Kept} record @param {{choose: () => void, forget: () => void}} actions */
+/** @param {UploadRecord} record @param {{choose: () => void, forget: () => void}} actions */
 export const unfinishedUploadRow = (record, actions) =>
   h(
     "li",

@@ -5,14 +5,14 @@
 
 import { currentSession } from "../../session.js";
 
-/** @typedef {import("./queue.js").Upload} Upload @typedef {Upload & {id: string, seen: number}} Kept */
+/** @typedef {import("./queue.js").Upload} Upload @typedef {Upload & {id: string, seen: number}} UploadRecord */
 
 /** Records are stored per API key, so other users of this browser are not shown them. */
 const storageKey = () => `uploads ${currentSession().key_id}`;
 /** The heartbeat interval of an open page, in milliseconds. */
 const HEARTBEAT_INTERVAL_MS = 5000;
 
-/** @returns {Kept[]} */
+/** @returns {UploadRecord[]} */
 function readRecords() {
   try {
     const records = JSON.parse(localStorage.getItem(storageKey()) ?? "[]");
@@ -22,7 +22,7 @@ function readRecords() {
   }
 }
 
-/** @param {Kept[]} records */
+/** @param {UploadRecord[]} records */
 const writeRecords = (records) => localStorage.setItem(storageKey(), JSON.stringify(records));
 
 /** The uploads of this page. @type {Map<Upload, string>} */
