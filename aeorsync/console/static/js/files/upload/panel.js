@@ -11,7 +11,7 @@ import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./taken.js";
-import { follow, forget, remember, unfinished } from "./unfinished.js";
+import { follow, forget, saveUploadProgress, unfinished } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
@@ -209,7 +209,7 @@ function describeSpeed(batches) {
 }
 
 function finishUploads() {
-  remember();
+  saveUploadProgress();
   offerUndoReplacement(queue.batches.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
   announce(`${title.textContent}.`);
   const done = queue.batches.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);

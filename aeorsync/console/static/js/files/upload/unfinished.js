@@ -29,7 +29,7 @@ const writeRecords = (records) => localStorage.setItem(storageKey(), JSON.string
 const activeUploads = new Map();
 
 /** Records the progress of this page's uploads. @param {number} [seen] */
-export function remember(seen = Date.now()) {
+export function saveUploadProgress(seen = Date.now()) {
   const ids = new Set(activeUploads.values());
   const now = [...activeUploads].filter(([upload]) => upload.left > 0).map(([upload, id]) => ({ ...upload, id, seen }));
   for (const upload of activeUploads.keys()) if (!upload.left) activeUploads.delete(upload);
@@ -39,7 +39,7 @@ export function remember(seen = Date.now()) {
 /** @param {Upload} upload */
 export function follow(upload) {
   activeUploads.set(upload, `${Date.now()}-${Math.random()}`);
-  remember();
+  saveUploadProgress();
 }
 
 /** Returns the uploads that no open page is working on. */
@@ -48,6 +48,6 @@ export const unfinished = () => readRecords().filter(({ seen }) => Date.now() - 
 /** @param {string} id */
 export const forget = (id) => writeRecords(readRecords().filter((record) => record.id !== id));
 
-setInterval(remember, HEARTBEAT_INTERVAL_MS);
-addEventListener("pagehide", () => remember(0));
+setInterval(saveUploadProgress, HEARTBEAT_INTERVAL_MS);
+addEventListener("pagehide", () => saveUploadProgress(0));
 addEventListener("beforeunload", (event) => activeUploads.size && event.preventDefault());
