@@ -11,7 +11,7 @@ import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./taken.js";
-import { follow, forget, saveUploadProgress, unfinished } from "./unfinished.js";
+import { trackUpload, forget, saveUploadProgress, unfinished } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
@@ -63,7 +63,7 @@ export async function startUpload(into, files, folders, unreadable = []) {
     };
     for (const kept of unfinished())
       if (kept.into === into && kept.names.some((name) => names.includes(name))) forget(kept.id);
-    follow(upload);
+    trackUpload(upload);
     queue.add(upload, planned.files, folders);
   } catch (error) {
     showError(error);

@@ -37,7 +37,7 @@ export function saveUploadProgress(seen = Date.now()) {
 }
 
 /** @param {Upload} upload */
-export function follow(upload) {
+export function trackUpload(upload) {
   activeUploads.set(upload, `${Date.now()}-${Math.random()}`);
   saveUploadProgress();
 }
