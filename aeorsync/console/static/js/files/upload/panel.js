@@ -11,7 +11,7 @@ import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./taken.js";
-import { trackUpload, forget, saveUploadProgress, unfinished } from "./unfinished.js";
+import { trackUpload, forget, saveUploadProgress, listUnfinishedUploads } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
@@ -61,7 +61,7 @@ export async function startUpload(into, files, folders, unreadable = []) {
       left: planned.files.length,
       bytes: planned.files.reduce((all, { file }) => all + file.size, 0),
     };
-    for (const kept of unfinished())
+    for (const kept of listUnfinishedUploads())
       if (kept.into === into && kept.names.some((name) => names.includes(name))) forget(kept.id);
     trackUpload(upload);
     queue.add(upload, planned.files, folders);
@@ -125,7 +125,7 @@ function renderPanel() {
   const { batches } = queue;
   const open = batches.filter(isPending);
   const isDone = !open.length && !preparationStatus;
-  const left = reselectFiles ? unfinished() : [];
+  const left = reselectFiles ? listUnfinishedUploads() : [];
   if (!batches.length && !preparationStatus && !unchangedCount && !left.length && !unreadablePaths.length) return panel.remove();
   if (!panel.isConnected) requireElement("#uploads").append(panel);
   const stored = countFiles(batches.filter(({ state }) => state === "done"));

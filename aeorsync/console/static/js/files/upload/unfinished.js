@@ -43,7 +43,7 @@ export function trackUpload(upload) {
 }
 
 /** Returns the uploads that no open page is working on. */
-export const unfinished = () => readRecords().filter(({ seen }) => Date.now() - seen > 3 * HEARTBEAT_INTERVAL_MS);
+export const listUnfinishedUploads = () => readRecords().filter(({ seen }) => Date.now() - seen > 3 * HEARTBEAT_INTERVAL_MS);
 
 /** @param {string} id */
 export const forget = (id) => writeRecords(readRecords().filter((record) => record.id !== id));
