@@ -11,7 +11,7 @@ import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./taken.js";
-import { trackUpload, forget, saveUploadProgress, listUnfinishedUploads } from "./unfinished.js";
+import { trackUpload, removeUploadRecord, saveUploadProgress, listUnfinishedUploads } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
@@ -62,7 +62,7 @@ export async function startUpload(into, files, folders, unreadable = []) {
       bytes: planned.files.reduce((all, { file }) => all + file.size, 0),
     };
     for (const kept of listUnfinishedUploads())
-      if (kept.into === into && kept.names.some((name) => names.includes(name))) forget(kept.id);
+      if (kept.into === into && kept.names.some((name) => names.includes(name))) removeUploadRecord(kept.id);
     trackUpload(upload);
     queue.add(upload, planned.files, folders);
   } catch (error) {
@@ -170,7 +170,7 @@ function renderRows(batches, left) {
     }
   }
   for (const kept of left) {
-    const actions = { choose: () => reselectFiles?.(kept), forget: () => (forget(kept.id), scheduleRender()) };
+    const actions = { choose: () => reselectFiles?.(kept), forget: () => (removeUploadRecord(kept.id), scheduleRender()) };
     if (!renderedRows.has(kept.id)) renderedRows.set(kept.id, { element: unfinishedUploadRow(kept, actions) });
   }
   overflowRow.textContent = batches.length > shown.length ? t`and ${formatNumber(batches.length - shown.length)} more` : "";

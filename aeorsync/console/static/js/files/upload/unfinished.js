@@ -46,7 +46,7 @@ export function trackUpload(upload) {
 export const listUnfinishedUploads = () => readRecords().filter(({ seen }) => Date.now() - seen > 3 * HEARTBEAT_INTERVAL_MS);
 
 /** @param {string} id */
-export const forget = (id) => writeRecords(readRecords().filter((record) => record.id !== id));
+export const removeUploadRecord = (id) => writeRecords(readRecords().filter((record) => record.id !== id));
 
 setInterval(saveUploadProgress, HEARTBEAT_INTERVAL_MS);
 addEventListener("pagehide", () => saveUploadProgress(0));
