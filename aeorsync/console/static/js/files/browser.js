@@ -19,7 +19,7 @@ import { virtualList } from "./rows.js";
 import { isViewableImage } from "./thumbnails.js";
 import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
-import { showPictures } from "./viewer.js";
+import { openImageViewer } from "./viewer.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
 /**
@@ -71,7 +71,7 @@ export function showFileBrowser(bar, container, current, signal) {
     !snapshot && !selection.isBusy && affectedEntries(entry).every((one) => hasPermission(one, "u") && !isPrivateMarker(one)) && startRowDrag(event, affectedEntries(entry));
   /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
-    showPictures(entry, listing, (last) => {
+    openImageViewer(entry, listing, (last) => {
       if (signal.aborted) return;
       if (!current.shown) rows.focusPath(last.path);
       else if (last.path !== current.shown) open(last);

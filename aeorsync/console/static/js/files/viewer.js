@@ -16,7 +16,7 @@ import { isViewableImage } from "./thumbnails.js";
 const MIN_SWIPE_PIXELS = 50;
 
 /** @param {Entry} entry @param {import("./listing.js").Listing} listing @param {(last: Entry) => void} onClosed */
-export function showPictures(entry, listing, onClosed) {
+export function openImageViewer(entry, listing, onClosed) {
   const { snapshot } = listing;
   const stage = h("div", { class: "stage" });
   const arrow = (/** @type {"back" | "next"} */ direction, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
