@@ -12,7 +12,7 @@ import { formatDate, baseName } from "../parts/words.js";
 /** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
 
 /** Returns the URL of a version's content. @param {string} path @param {Old} old */
-export const hrefOf = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });
+export const versionContentUrl = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });
 
 /**
  * @param {string} path @param {Old} old
@@ -43,7 +43,7 @@ export async function beside(path, old, now, signal) {
  * @param {string} path @param {Old} old @param {AbortSignal} signal @returns {Promise<Version>}
  */
 async function toConflictVersion(path, old, signal) {
-  const href = hrefOf(path, old);
+  const href = versionContentUrl(path, old);
   const isLink = old.kind === "symlink" && old.end === "now";
   const { headers } = await sendRequest("HEAD", isLink ? fileUrl(path, { nofollow: "true" }) : href, { signal });
   const target = headers.get("X-AeorDB-Link-Target");

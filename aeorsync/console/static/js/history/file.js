@@ -9,7 +9,7 @@ import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { displayName } from "../files/names.js";
-import { beside, hrefOf } from "./beside.js";
+import { beside, versionContentUrl } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { historyLink } from "./links.js";
 import { pastOf } from "./past.js";
@@ -167,7 +167,7 @@ function versionCard(path, fileVersion, side) {
       h(
         "a",
         {
-          ...{ class: "button quiet only-icon", href: hrefOf(path, fileVersion), download: baseName(path), title: t`Download` },
+          ...{ class: "button quiet only-icon", href: versionContentUrl(path, fileVersion), download: baseName(path), title: t`Download` },
           "aria-label": t`Download: ${title}`,
         },
         icon("download"),
