@@ -19,7 +19,7 @@ export const versionContentUrl = (path, { version, end }) => fileUrl(path, end =
  * @param {Old | null} now null where there is nothing to compare it with
  * @param {AbortSignal} signal @returns {Promise<HTMLElement[]>}
  */
-export async function beside(path, old, now, signal) {
+export async function compareWithCurrent(path, old, now, signal) {
   const one = await toConflictVersion(path, old, signal);
   if (!now) {
     const [name, type] = [baseName(path), one.content_type ?? ""];

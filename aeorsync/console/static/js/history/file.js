@@ -9,7 +9,7 @@ import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { displayName } from "../files/names.js";
-import { beside, versionContentUrl } from "./beside.js";
+import { compareWithCurrent, versionContentUrl } from "./beside.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { historyLink } from "./links.js";
 import { pastOf } from "./past.js";
@@ -117,7 +117,7 @@ function versionRow(path, fileVersion, older, isShown) {
 /** @param {string} path @param {Old | null} shown @param {Old | null} now what it is compared with @param {AbortSignal} signal */
 async function comparisonView(path, shown, now, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
-  const contents = await beside(path, shown, now, signal).catch((error) => {
+  const contents = await compareWithCurrent(path, shown, now, signal).catch((error) => {
     if (error instanceof ApiError) return [h("p", { class: "refused" }, error.message)];
     throw error;
   });
