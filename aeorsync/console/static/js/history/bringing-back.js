@@ -10,7 +10,7 @@ import { pastOf } from "./past.js";
 
 /** @typedef {import("./past.js").Old} Old */
 /**
- * @typedef {object} Change
+ * @typedef {object} UndoableChange
  * @property {string} path
  * @property {string} version what was written
  * @property {{version: string} | {snapshot: string} | null} before what it replaced; null where nothing was
@@ -31,7 +31,7 @@ async function fetchCurrentVersion(path) {
   }
 }
 
-/** @param {Change} change */
+/** @param {UndoableChange} change */
 export async function takeBack({ path, version, before, hasResolved }) {
   const now = await fetchCurrentVersion(path);
   if (now?.version !== version)
@@ -63,7 +63,7 @@ export async function bringBack(path, old) {
   offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
 
-/** @param {Change} change */
+/** @param {UndoableChange} change */
 export async function undoVersionRestore(change) {
   await takeBack(change);
   showNotice(change.before ? t`Reverted ${baseName(change.path)}.` : t`Deleted ${baseName(change.path)} again.`);

@@ -11,7 +11,7 @@ import { runForEach } from "../each.js";
 
 /** @param {ReplacedFile[]} replaced */
 export async function offerUndoReplacement(replaced) {
-  /** @type {import("../../history/bringing-back.js").Change[]} */
+  /** @type {import("../../history/bringing-back.js").UndoableChange[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
     const { now, olds: previousVersions } = await pastOf(path);
@@ -27,7 +27,7 @@ export async function offerUndoReplacement(replaced) {
 /** @param {{path: string}[]} files */
 const describeFiles = (files) => (files.length === 1 ? baseName(files[0].path) : formatCount(files.length, "file"));
 
-/** @param {import("../../history/bringing-back.js").Change[]} changes */
+/** @param {import("../../history/bringing-back.js").UndoableChange[]} changes */
 export async function restoreReplacedFiles(changes) {
   const restored = await runForEach(changes, takeBack);
   if (restored.length === 1) showNotice(t`Restored the previous version of ${describeFiles(restored)}.`);
