@@ -32,7 +32,7 @@ async function fetchCurrentVersion(path) {
 }
 
 /** @param {UndoableChange} change */
-export async function takeBack({ path, version, before, hasResolved }) {
+export async function revertChange({ path, version, before, hasResolved }) {
   const now = await fetchCurrentVersion(path);
   if (now?.version !== version)
     throw new Error(t`${baseName(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
@@ -65,6 +65,6 @@ export async function bringBack(path, old) {
 
 /** @param {UndoableChange} change */
 export async function undoVersionRestore(change) {
-  await takeBack(change);
+  await revertChange(change);
   showNotice(change.before ? t`Reverted ${baseName(change.path)}.` : t`Deleted ${baseName(change.path)} again.`);
 }

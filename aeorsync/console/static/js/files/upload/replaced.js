@@ -1,5 +1,5 @@
 /** Offers to restore the files that an upload replaced. */
-import { takeBack } from "../../history/bringing-back.js";
+import { revertChange } from "../../history/bringing-back.js";
 import { pastOf } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
@@ -29,7 +29,7 @@ const describeFiles = (files) => (files.length === 1 ? baseName(files[0].path) :
 
 /** @param {import("../../history/bringing-back.js").UndoableChange[]} changes */
 export async function restoreReplacedFiles(changes) {
-  const restored = await runForEach(changes, takeBack);
+  const restored = await runForEach(changes, revertChange);
   if (restored.length === 1) showNotice(t`Restored the previous version of ${describeFiles(restored)}.`);
   else if (restored.length) showNotice(t`Restored the previous versions of ${describeFiles(restored)}.`);
 }
