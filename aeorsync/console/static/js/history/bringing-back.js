@@ -46,7 +46,7 @@ export async function revertChange({ path, version, before, hasResolved }) {
  *
  * @param {Old} old
  */
-export const mayReturn = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
+export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
 
 /** @param {string} path @param {Old} old */
 export async function bringBack(path, old) {
