@@ -49,7 +49,7 @@ export async function revertChange({ path, version, before, hasResolved }) {
 export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
 
 /** @param {string} path @param {Old} old */
-export async function bringBack(path, old) {
+export async function restoreVersion(path, old) {
   const { now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>

@@ -10,7 +10,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./beside.js";
-import { bringBack, canRestoreVersion } from "./bringing-back.js";
+import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { historyLink } from "./links.js";
 import { pastOf } from "./past.js";
 
@@ -175,7 +175,7 @@ function versionCard(path, fileVersion, side) {
       canRestoreVersion(fileVersion) &&
         h(
           "button",
-          { class: "primary", "data-key": "back", onclick: withBusyButton(() => bringBack(path, fileVersion)) },
+          { class: "primary", "data-key": "back", onclick: withBusyButton(() => restoreVersion(path, fileVersion)) },
           icon("undo"),
           t`Restore`,
         ),

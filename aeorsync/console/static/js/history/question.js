@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
-import { bringBack, canRestoreVersion } from "./bringing-back.js";
+import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { fate } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
@@ -166,7 +166,7 @@ function versionRow(path, old, canWrite) {
       h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${versionLabel}` }, t`View`),
       canWrite &&
         canRestoreVersion(old) &&
-        h("button", { onclick: withBusyButton(() => bringBack(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
+        h("button", { onclick: withBusyButton(() => restoreVersion(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
     ),
   );
 }
