@@ -20,7 +20,7 @@ import { pastOf } from "./past.js";
 let savedScroll = { path: "", top: 0 };
 
 /** @param {HTMLElement} main @param {string} path @param {string | null} selected id of a version @param {AbortSignal} signal */
-export async function showFile(main, path, selected, signal) {
+export async function showFileHistory(main, path, selected, signal) {
   const draw = async () => {
     const fileHistory = await pastOf(path, signal).catch((error) => {
       if (error instanceof ApiError && error.status === 404) return null;

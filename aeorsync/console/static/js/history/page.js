@@ -1,5 +1,5 @@
 /** The History page: find lost files by name, or restore a folder to a point in time. */
-import { showFile } from "./file.js";
+import { showFileHistory } from "./file.js";
 import { showMoment } from "./moment.js";
 import { showQuestion } from "./question.js";
 import { showTimeline } from "./timeline.js";
@@ -12,6 +12,6 @@ export function show(main, { path, query }, signal) {
   const at = query.get("at");
   if (at !== null) return showMoment(main, path, Number(at), signal);
   if (query.has("timeline")) return showTimeline(main, path, signal);
-  if (path !== "/") return showFile(main, path, query.get("version"), signal);
+  if (path !== "/") return showFileHistory(main, path, query.get("version"), signal);
   return showQuestion(main, query, signal);
 }
