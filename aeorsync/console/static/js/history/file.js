@@ -75,7 +75,7 @@ function historyHeading(path, { now, olds: previousVersions }) {
 }
 
 /** Describes what happened to a version, and who did it. @param {Old} old @returns {Child[]} */
-export function fate({ end, written, until, by, snapshots }) {
+export function describeVersionStatus({ end, written, until, by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
@@ -103,7 +103,7 @@ function versionRow(path, fileVersion, older, isShown) {
         "aria-current": isShown ? "true" : null,
       },
       h("strong", null, fileVersion.end === "now" ? t`Current` : relativeTime(fileVersion.written)),
-      h("small", null, fate(fileVersion)),
+      h("small", null, describeVersionStatus(fileVersion)),
     ),
     h(
       "span",

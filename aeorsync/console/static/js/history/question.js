@@ -12,7 +12,7 @@ import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
-import { fate } from "./file.js";
+import { describeVersionStatus } from "./file.js";
 import { historyLink, momentLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
@@ -158,7 +158,7 @@ function versionRow(path, old, canWrite) {
       "span",
       { class: "grow" },
       relativeTime(old.written),
-      h("small", null, `${formatSize(old.size)} · `, old.end === "now" ? t`current version` : fate(old)),
+      h("small", null, `${formatSize(old.size)} · `, old.end === "now" ? t`current version` : describeVersionStatus(old)),
     ),
     h(
       "div",
