@@ -10,7 +10,7 @@ export const historyLink = (path, version) =>
   `#/history${encodePath(path)}${version ? `?version=${encodeURIComponent(version)}` : ""}`;
 
 /** Links to a folder at a point in time, which defaults to yesterday. @param {string} path @param {number} [at] */
-export const momentLink = (path, at) => `#/history${path === "/" ? "" : encodePath(path)}?at=${at ?? ""}`;
+export const pointInTimeLink = (path, at) => `#/history${path === "/" ? "" : encodePath(path)}?at=${at ?? ""}`;
 
 /** Links to a folder's timeline. @param {string} path */
 export const timelineLink = (path) => `#/history${path === "/" ? "" : encodePath(path)}?timeline`;

@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
 import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";
-import { historyLink, momentLink, timelineLink } from "./links.js";
+import { historyLink, pointInTimeLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
@@ -38,7 +38,7 @@ export async function showMoment(main, path, requestedTime, signal) {
   const choose = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     // Keep the exact timestamp if the field was not edited.
-    location.hash = momentLink(path, when.value === toDateTimeInputValue(at) ? at : new Date(when.value).getTime());
+    location.hash = pointInTimeLink(path, when.value === toDateTimeInputValue(at) ? at : new Date(when.value).getTime());
   };
   const preview = () => postRestore(path, { at, dry_run: true, check_content: true });
   const draw = async () => replaceContent(container, ...restorePreview(path, at, await preview()));
@@ -76,7 +76,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
   const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${privateStorePath(one)}/`));
   if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
-    const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
+    const later = h("a", { class: "button", href: pointInTimeLink(path, earliest) }, t`Show the earliest state`);
     return [emptyState("history", t`No files yet`, t`The first files were added ${formatTimeInSentence(earliest)}.`, later)];
   }
   const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
@@ -131,7 +131,7 @@ export async function undoRestoreToTime(path, before) {
   // Do not silently revert changes that others have made since.
   const since = await postRestore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
-    location.hash = momentLink(path, before);
+    location.hash = pointInTimeLink(path, before);
     return showNotice(t`Files have changed since the restore, so it was not undone. Review the changes.`);
   }
   const { stays: unrestoredCount, unknown } = await postRestore(path, { at: before });

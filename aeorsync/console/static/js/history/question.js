@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { describeVersionStatus } from "./file.js";
-import { historyLink, momentLink, timelineLink } from "./links.js";
+import { historyLink, pointInTimeLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").Old} Old */
@@ -101,7 +101,7 @@ async function resultRow(entry, day, signal) {
   const at = Math.min(day ? day + DAY_MS - 1 : Infinity, end - 1, Date.now() - 1);
   const isFolder = type === 3;
   const content = isFolder
-    ? h("a", { class: "button", href: momentLink(path, at) }, t`As it was ${formatDate(at)}`)
+    ? h("a", { class: "button", href: pointInTimeLink(path, at) }, t`As it was ${formatDate(at)}`)
     : await versionsNearDay(entry, day, signal);
   return h(
     "li",
@@ -112,7 +112,7 @@ async function resultRow(entry, day, signal) {
       { class: "grow" },
       h(
         "a",
-        { href: isFolder ? momentLink(path, at) : historyLink(path) },
+        { href: isFolder ? pointInTimeLink(path, at) : historyLink(path) },
         h("strong", { class: "clip", dir: "auto" }, displayName(baseName(path))),
       ),
       h(

@@ -9,7 +9,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/words.js";
-import { momentLink } from "./links.js";
+import { pointInTimeLink } from "./links.js";
 
 /**
  * @typedef {object} TimelineEntry
@@ -44,7 +44,7 @@ export async function showTimeline(main, path, signal) {
     main,
     pageHeading(
       path === "/" ? t`History of all files` : t`History of ${displayName(baseName(path))}`,
-      [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
+      [h("a", { class: "button", href: pointInTimeLink(path) }, icon("history"), t`Choose a time`)],
       t`Restoring undoes a change and all later changes. You will see a preview first.`,
     ),
     container,
@@ -130,7 +130,7 @@ function timelineRow(path, entry) {
         "a",
         {
           class: damage ? "button primary" : "button",
-          href: momentLink(path, at),
+          href: pointInTimeLink(path, at),
           "aria-label": t`Restore to before this: ${describeChangeCounts(entry)}, ${formatAbsoluteTime(began)}`,
         },
         icon("undo"),
