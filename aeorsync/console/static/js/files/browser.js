@@ -5,7 +5,7 @@ import { subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
-import { historyLink, timelineLink } from "../history/links.js";
+import { fileHistoryLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { FileSelection } from "./choosing.js";
@@ -264,7 +264,7 @@ function entryMenuItems(entry, snapshot, open, link) {
     isPlain && {
       label: t`History`,
       icon: "history",
-      action: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
+      action: () => (location.hash = isFolder ? timelineLink(entry.path) : fileHistoryLink(entry.path)),
     },
     isPlain && { label: t`Share`, icon: "link", action: () => openShareDialog(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", action: () => copyConsoleLink(entry) },

@@ -11,7 +11,7 @@ import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, 
 import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./beside.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
-import { historyLink } from "./links.js";
+import { fileHistoryLink } from "./links.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("./past.js").Old} Old @typedef {import("../parts/dom.js").Child} Child */
@@ -99,7 +99,7 @@ function versionRow(path, fileVersion, older, isShown) {
     h(
       "a",
       {
-        ...{ class: "grow", href: historyLink(path, fileVersion.version), "data-key": fileVersion.version },
+        ...{ class: "grow", href: fileHistoryLink(path, fileVersion.version), "data-key": fileVersion.version },
         "aria-current": isShown ? "true" : null,
       },
       h("strong", null, fileVersion.end === "now" ? t`Current` : relativeTime(fileVersion.written)),
@@ -134,7 +134,7 @@ async function comparisonView(path, shown, now, signal) {
       { class: "conflict-head" },
       h(
         "a",
-        { class: "button quiet only-icon to-list", href: historyLink(path), "aria-label": t`Back to versions` },
+        { class: "button quiet only-icon to-list", href: fileHistoryLink(path), "aria-label": t`Back to versions` },
         icon("back"),
       ),
       h(

@@ -6,7 +6,7 @@ import { encodePath } from "../parts/api.js";
  *
  * @param {string} path @param {string} [version]
  */
-export const historyLink = (path, version) =>
+export const fileHistoryLink = (path, version) =>
   `#/history${encodePath(path)}${version ? `?version=${encodeURIComponent(version)}` : ""}`;
 
 /** Links to a folder at a point in time, which defaults to yesterday. @param {string} path @param {number} [at] */

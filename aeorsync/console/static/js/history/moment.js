@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
 import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";
-import { historyLink, pointInTimeLink, timelineLink } from "./links.js";
+import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
@@ -106,7 +106,7 @@ const changeRow = ({ path, change, version, size: bytes, was_at: previousPath })
     null,
     h(
       "a",
-      { class: "grow", href: historyLink(previousPath ?? path, version ?? undefined) },
+      { class: "grow", href: fileHistoryLink(previousPath ?? path, version ?? undefined) },
       h("strong", { class: "clip", dir: "auto" }, displayName(baseName(path))),
       h("small", { class: "clip" }, h("bdi", null, parentPath(path)), version && ` · ${formatSize(bytes)}`),
     ),

@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { describeVersionStatus } from "./file.js";
-import { historyLink, pointInTimeLink, timelineLink } from "./links.js";
+import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").Old} Old */
@@ -112,7 +112,7 @@ async function resultRow(entry, day, signal) {
       { class: "grow" },
       h(
         "a",
-        { href: isFolder ? pointInTimeLink(path, at) : historyLink(path) },
+        { href: isFolder ? pointInTimeLink(path, at) : fileHistoryLink(path) },
         h("strong", { class: "clip", dir: "auto" }, displayName(baseName(path))),
       ),
       h(
@@ -144,7 +144,7 @@ async function versionsNearDay(entry, day, signal) {
     "ul",
     { class: "near" },
     rows,
-    rest > 0 && h("li", null, h("a", { href: historyLink(path) }, `${formatCount(rest, "more version")}`)),
+    rest > 0 && h("li", null, h("a", { href: fileHistoryLink(path) }, `${formatCount(rest, "more version")}`)),
   );
 }
 
@@ -163,7 +163,7 @@ function versionRow(path, old, canWrite) {
     h(
       "div",
       { class: "row" },
-      h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${versionLabel}` }, t`View`),
+      h("a", { class: "button quiet", href: fileHistoryLink(path, old.version), "aria-label": t`View ${versionLabel}` }, t`View`),
       canWrite &&
         canRestoreVersion(old) &&
         h("button", { onclick: withBusyButton(() => restoreVersion(path, old)), "aria-label": t`Restore ${versionLabel}` }, t`Restore`),
