@@ -30,7 +30,7 @@ const postRestore = (path, json) =>
   );
 
 /** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */
-export async function showMoment(main, path, requestedTime, signal) {
+export async function showPointInTime(main, path, requestedTime, signal) {
   const at = requestedTime || Date.now() - DAY_MS;
   const name = path === "/" ? t`All files` : displayName(baseName(path));
   const container = h("div");

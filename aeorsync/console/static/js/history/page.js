@@ -1,6 +1,6 @@
 /** The History page: find lost files by name, or restore a folder to a point in time. */
 import { showFileHistory } from "./file.js";
-import { showMoment } from "./moment.js";
+import { showPointInTime } from "./moment.js";
 import { showQuestion } from "./question.js";
 import { showTimeline } from "./timeline.js";
 import { t } from "../parts/texts.js";
@@ -10,7 +10,7 @@ export const title = t`History`;
 /** @param {HTMLElement} main @param {import("../main.js").PageLocation} place @param {AbortSignal} signal */
 export function show(main, { path, query }, signal) {
   const at = query.get("at");
-  if (at !== null) return showMoment(main, path, Number(at), signal);
+  if (at !== null) return showPointInTime(main, path, Number(at), signal);
   if (query.has("timeline")) return showTimeline(main, path, signal);
   if (path !== "/") return showFileHistory(main, path, query.get("version"), signal);
   return showQuestion(main, query, signal);
