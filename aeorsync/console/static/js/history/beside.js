@@ -9,14 +9,14 @@ import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { formatDate, baseName } from "../parts/words.js";
 
-/** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
+/** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../shapes.js").Version} Version */
 
-/** Returns the URL of a version's content. @param {string} path @param {Old} old */
+/** Returns the URL of a version's content. @param {string} path @param {FileVersion} old */
 export const versionContentUrl = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });
 
 /**
- * @param {string} path @param {Old} old
- * @param {Old | null} now null where there is nothing to compare it with
+ * @param {string} path @param {FileVersion} old
+ * @param {FileVersion | null} now null where there is nothing to compare it with
  * @param {AbortSignal} signal @returns {Promise<HTMLElement[]>}
  */
 export async function compareWithCurrent(path, old, now, signal) {
@@ -40,7 +40,7 @@ export async function compareWithCurrent(path, old, now, signal) {
 /**
  * Converts a version to the shape used for conflicts, including its media type.
  *
- * @param {string} path @param {Old} old @param {AbortSignal} signal @returns {Promise<Version>}
+ * @param {string} path @param {FileVersion} old @param {AbortSignal} signal @returns {Promise<Version>}
  */
 async function toConflictVersion(path, old, signal) {
   const href = versionContentUrl(path, old);

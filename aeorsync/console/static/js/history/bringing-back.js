@@ -8,7 +8,7 @@ import { baseName, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";
 import { pastOf } from "./past.js";
 
-/** @typedef {import("./past.js").Old} Old */
+/** @typedef {import("./past.js").FileVersion} FileVersion */
 /**
  * @typedef {object} UndoableChange
  * @property {string} path
@@ -44,11 +44,11 @@ export async function revertChange({ path, version, before, hasResolved }) {
 /**
  * Whether the user can restore a version. Only root can restore a version that exists only in a snapshot.
  *
- * @param {Old} old
+ * @param {FileVersion} old
  */
 export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
 
-/** @param {string} path @param {Old} old */
+/** @param {string} path @param {FileVersion} old */
 export async function restoreVersion(path, old) {
   const { now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */

@@ -14,7 +14,7 @@ import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { fileHistoryLink } from "./links.js";
 import { pastOf } from "./past.js";
 
-/** @typedef {import("./past.js").Old} Old @typedef {import("../parts/dom.js").Child} Child */
+/** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
 
 /** The scroll position, restored when another version is opened. @type {{path: string, top: number}} */
 let savedScroll = { path: "", top: 0 };
@@ -74,7 +74,7 @@ function historyHeading(path, { now, olds: previousVersions }) {
   );
 }
 
-/** Describes what happened to a version, and who did it. @param {Old} old @returns {Child[]} */
+/** Describes what happened to a version, and who did it. @param {FileVersion} old @returns {Child[]} */
 export function describeVersionStatus({ end, written, until, by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
@@ -90,7 +90,7 @@ export function describeVersionStatus({ end, written, until, by, snapshots }) {
   return parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part));
 }
 
-/** @param {string} path @param {Old} fileVersion @param {Old | undefined} older @param {boolean} isShown */
+/** @param {string} path @param {FileVersion} fileVersion @param {FileVersion | undefined} older @param {boolean} isShown */
 function versionRow(path, fileVersion, older, isShown) {
   const more = older ? fileVersion.size - older.size : 0;
   return h(
@@ -114,7 +114,7 @@ function versionRow(path, fileVersion, older, isShown) {
   );
 }
 
-/** @param {string} path @param {Old | null} shown @param {Old | null} now what it is compared with @param {AbortSignal} signal */
+/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} now what it is compared with @param {AbortSignal} signal */
 async function comparisonView(path, shown, now, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
   const contents = await compareWithCurrent(path, shown, now, signal).catch((error) => {
@@ -153,7 +153,7 @@ async function comparisonView(path, shown, now, signal) {
   );
 }
 
-/** @param {string} path @param {Old} fileVersion @param {"left" | "right" | ""} side */
+/** @param {string} path @param {FileVersion} fileVersion @param {"left" | "right" | ""} side */
 function versionCard(path, fileVersion, side) {
   const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.written));
   const by = fileVersion.end === "deleted" ? "" : fileVersion.by;

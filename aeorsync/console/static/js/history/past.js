@@ -5,7 +5,7 @@ import { t } from "../parts/texts.js";
 import { snapshotDisplayName } from "../parts/words.js";
 
 /**
- * @typedef {object} Old a version of a file
+ * @typedef {object} FileVersion a version of a file
  * @property {string} version its id
  * @property {"file" | "symlink"} kind
  * @property {number} size
@@ -17,7 +17,7 @@ import { snapshotDisplayName } from "../parts/words.js";
  * @property {string} by who wrote it, or who deleted it; "" where nobody knows
  * @property {string[]} snapshots those that have it
  *
- * @typedef {{now: Old | null, olds: Old[], isCut: boolean, isInConflict: boolean}} Past `now`: null after a deletion;
+ * @typedef {{now: FileVersion | null, olds: FileVersion[], isCut: boolean, isInConflict: boolean}} Past `now`: null after a deletion;
  *   `olds`: the latest first
  * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").RetainedVersion} RetainedVersion
  */
@@ -43,7 +43,7 @@ export async function pastOf(path, signal) {
   return { now, olds: previousVersions, isCut: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
-/** @param {HistoryEntry} step @returns {Old} */
+/** @param {HistoryEntry} step @returns {FileVersion} */
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   written: entry.updated_at ?? timestamp,
@@ -51,7 +51,7 @@ const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_ha
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
-/** @param {RetainedVersion} kept @returns {Old} */
+/** @param {RetainedVersion} kept @returns {FileVersion} */
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
   ...{ version, kind, size, hash, written, until, end },
   by: authorName({ author }) ?? "",

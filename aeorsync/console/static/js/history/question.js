@@ -16,7 +16,7 @@ import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").Old} Old */
+/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").FileVersion} FileVersion */
 /** @typedef {{path: string, entry_type: number, deleted_at: number}} DeletedEntry */
 
 const DAY_MS = 86_400_000;
@@ -135,7 +135,7 @@ async function versionsNearDay(entry, day, signal) {
   const { path } = entry;
   const { now, olds: previousVersions } = await pastOf(path, signal);
   const all = now ? [now, ...previousVersions] : previousVersions;
-  const distance = (/** @type {Old} */ { written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
+  const distance = (/** @type {FileVersion} */ { written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);
   const canWrite = "deleted_at" in entry || hasPermission(entry, "u");
   const rows = all.filter((old) => near.includes(old)).map((old) => versionRow(path, old, canWrite));
@@ -148,7 +148,7 @@ async function versionsNearDay(entry, day, signal) {
   );
 }
 
-/** @param {string} path @param {Old} old @param {boolean} canWrite */
+/** @param {string} path @param {FileVersion} old @param {boolean} canWrite */
 function versionRow(path, old, canWrite) {
   const versionLabel = `${baseName(path)}, ${formatDate(old.written)}`;
   return h(
