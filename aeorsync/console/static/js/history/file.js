@@ -62,7 +62,7 @@ export async function showFileHistory(main, path, selected, signal) {
   await draw();
 }
 
-/** @param {string} path @param {import("./past.js").Past} past */
+/** @param {string} path @param {import("./past.js").FileHistory} past */
 function historyHeading(path, { now, olds: previousVersions }) {
   const folder = parentPath(path);
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;

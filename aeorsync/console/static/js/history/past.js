@@ -17,14 +17,14 @@ import { snapshotDisplayName } from "../parts/words.js";
  * @property {string} by who wrote it, or who deleted it; "" where nobody knows
  * @property {string[]} snapshots those that have it
  *
- * @typedef {{now: FileVersion | null, olds: FileVersion[], isCut: boolean, isInConflict: boolean}} Past `now`: null after a deletion;
+ * @typedef {{now: FileVersion | null, olds: FileVersion[], isCut: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
  *   `olds`: the latest first
  * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").RetainedVersion} RetainedVersion
  */
 
 const MAX_VERSIONS = 1000;
 
-/** @param {string} path @param {AbortSignal} [signal] @returns {Promise<Past>} */
+/** @param {string} path @param {AbortSignal} [signal] @returns {Promise<FileHistory>} */
 export async function pastOf(path, signal) {
   /** @type {{history: HistoryEntry[], kept: RetainedVersion[]}} */
   const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
