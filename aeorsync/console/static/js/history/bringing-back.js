@@ -50,7 +50,7 @@ export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown
 
 /** @param {string} path @param {FileVersion} old */
 export async function restoreVersion(path, old) {
-  const { now } = await pastOf(path);
+  const { current: now } = await pastOf(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
     Promise.reject(currentSession().is_root ? error : explainForbiddenWrite(error)),

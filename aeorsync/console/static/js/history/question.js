@@ -133,7 +133,7 @@ async function resultRow(entry, day, signal) {
  */
 async function versionsNearDay(entry, day, signal) {
   const { path } = entry;
-  const { now, previousVersions } = await pastOf(path, signal);
+  const { current: now, previousVersions } = await pastOf(path, signal);
   const all = now ? [now, ...previousVersions] : previousVersions;
   const distance = (/** @type {FileVersion} */ { written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);

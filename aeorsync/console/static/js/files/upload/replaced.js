@@ -14,7 +14,7 @@ export async function offerUndoReplacement(replaced) {
   /** @type {import("../../history/bringing-back.js").UndoableChange[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
-    const { now, previousVersions } = await pastOf(path);
+    const { current: now, previousVersions } = await pastOf(path);
     if (now?.version !== version) continue;
     // If the replaced version was not retained, an older version may have the same content.
     const old = previousVersions.find((one) => one.hash === hash && one.until >= now.written);
