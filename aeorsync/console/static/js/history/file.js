@@ -28,7 +28,7 @@ export async function showFileHistory(main, path, selected, signal) {
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
     if (!fileHistory) return replaceContent(main, emptyState("history", t`No history found`, t`No file is known at ${path}.`, back));
-    const { current: now, previousVersions, isCut: isTruncated } = fileHistory;
+    const { current: now, previousVersions, isTruncated } = fileHistory;
     const all = now ? [now, ...previousVersions] : previousVersions;
     const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? now;
     const body = await comparisonView(path, shown, now === shown ? null : now, signal);

@@ -17,7 +17,7 @@ import { snapshotDisplayName } from "../parts/words.js";
  * @property {string} by who wrote it, or who deleted it; "" where nobody knows
  * @property {string[]} snapshots those that have it
  *
- * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isCut: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
+ * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isTruncated: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
  *   `olds`: the latest first
  * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").RetainedVersion} RetainedVersion
  */
@@ -40,7 +40,7 @@ export async function pastOf(path, signal) {
     else previousVersions.push(old);
   }
   previousVersions.sort((one, other) => other.until - one.until || other.written - one.written);
-  return { current: now, previousVersions, isCut: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
+  return { current: now, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
 /** @param {HistoryEntry} step @returns {FileVersion} */
