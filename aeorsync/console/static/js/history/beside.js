@@ -28,7 +28,7 @@ export async function compareWithCurrent(path, old, now, signal) {
   if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
   const other = await toConflictVersion(path, now, signal);
   const sides = [
-    { name: t`the version from ${formatDate(old.written)}`, version: one },
+    { name: t`the version from ${formatDate(old.writtenAt)}`, version: one },
     { name: t`the current version`, version: other },
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return compareImages(path, sides);
@@ -50,6 +50,6 @@ async function toConflictVersion(path, old, signal) {
   return {
     ...{ id: old.version, kind: old.kind, deleted: false, size: old.size, content_hash: old.hash, href },
     ...{ content_type: headers.get("Content-Type"), target: target && decodeURIComponent(target) },
-    ...{ node_id: 0, updated_at: old.written, mtime: null, is_winner: old.end === "now" },
+    ...{ node_id: 0, updated_at: old.writtenAt, mtime: null, is_winner: old.end === "now" },
   };
 }

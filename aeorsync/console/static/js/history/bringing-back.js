@@ -58,7 +58,7 @@ export async function restoreVersion(path, old) {
   if (!changed) return showNotice(t`${baseName(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await fetchCurrentVersion(path);
-  const text = t`Restored ${baseName(path)} as it was ${formatTimeInSentence(old.written)}.`;
+  const text = t`Restored ${baseName(path)} as it was ${formatTimeInSentence(old.writtenAt)}.`;
   if (!done || before === undefined) return showNotice(text);
   offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }

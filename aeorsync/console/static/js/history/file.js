@@ -75,7 +75,7 @@ function historyHeading(path, { current: now, previousVersions }) {
 }
 
 /** Describes what happened to a version, and who did it. @param {FileVersion} old @returns {Child[]} */
-export function describeVersionStatus({ end, written, until, by, snapshots }) {
+export function describeVersionStatus({ end, writtenAt: written, until, by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
@@ -102,7 +102,7 @@ function versionRow(path, fileVersion, older, isShown) {
         ...{ class: "grow", href: fileHistoryLink(path, fileVersion.version), "data-key": fileVersion.version },
         "aria-current": isShown ? "true" : null,
       },
-      h("strong", null, fileVersion.end === "now" ? t`Current` : relativeTime(fileVersion.written)),
+      h("strong", null, fileVersion.end === "now" ? t`Current` : relativeTime(fileVersion.writtenAt)),
       h("small", null, describeVersionStatus(fileVersion)),
     ),
     h(
@@ -122,10 +122,10 @@ async function comparisonView(path, shown, now, signal) {
     throw error;
   });
   const heading = now
-    ? t`Changes since ${formatDate(shown.written)}`
+    ? t`Changes since ${formatDate(shown.writtenAt)}`
     : shown.end === "now"
       ? t`Current version`
-      : t`As it was ${formatTimeInSentence(shown.written)}`;
+      : t`As it was ${formatTimeInSentence(shown.writtenAt)}`;
   return h(
     "article",
     { class: "card comparison", "aria-label": t`Differences` },
@@ -155,7 +155,7 @@ async function comparisonView(path, shown, now, signal) {
 
 /** @param {string} path @param {FileVersion} fileVersion @param {"left" | "right" | ""} side */
 function versionCard(path, fileVersion, side) {
-  const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.written));
+  const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.writtenAt));
   const by = fileVersion.end === "deleted" ? "" : fileVersion.by;
   return h(
     "section",

@@ -10,7 +10,7 @@ import { snapshotDisplayName } from "../parts/words.js";
  * @property {"file" | "symlink"} kind
  * @property {number} size
  * @property {string} hash of its content
- * @property {number} written when
+ * @property {number} writtenAt when
  * @property {number} until when it ceased to be seen, as far as anybody knows; Infinity for the present one
  * @property {"now" | "replaced" | "deleted" | "given up" | "in conflict" | "unknown"} end what became of it; of some
  *   only a snapshot tells
@@ -39,21 +39,21 @@ export async function pastOf(path, signal) {
     if (same) same.snapshots.push(...old.snapshots);
     else previousVersions.push(old);
   }
-  previousVersions.sort((one, other) => other.until - one.until || other.written - one.written);
+  previousVersions.sort((one, other) => other.until - one.until || other.writtenAt - one.writtenAt);
   return { current: now, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
 /** @param {HistoryEntry} step @returns {FileVersion} */
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
-  written: entry.updated_at ?? timestamp,
+  writtenAt: entry.updated_at ?? timestamp,
   by: [authorName(entry), entry.node_name].filter(Boolean).join(t` on `),
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
 /** @param {RetainedVersion} kept @returns {FileVersion} */
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
-  ...{ version, kind, size, hash, written, until, end },
+  ...{ version, kind, size, hash, writtenAt: written, until, end },
   by: authorName({ author }) ?? "",
   snapshots: [],
 });

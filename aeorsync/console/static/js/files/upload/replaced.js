@@ -17,7 +17,7 @@ export async function offerUndoReplacement(replaced) {
     const { current: now, previousVersions } = await pastOf(path);
     if (now?.version !== version) continue;
     // If the replaced version was not retained, an older version may have the same content.
-    const old = previousVersions.find((one) => one.hash === hash && one.until >= now.written);
+    const old = previousVersions.find((one) => one.hash === hash && one.until >= now.writtenAt);
     if (old) changes.push({ path, version, before: { version: old.version }, hasResolved: old.end === "given up" });
   }
   if (!changes.length) return;
