@@ -75,7 +75,7 @@ function historyHeading(path, { current: now, previousVersions }) {
 }
 
 /** Describes what happened to a version, and who did it. @param {FileVersion} old @returns {Child[]} */
-export function describeVersionStatus({ end, writtenAt: written, until, by, snapshots }) {
+export function describeVersionStatus({ end, writtenAt: written, until, author: by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
@@ -156,7 +156,7 @@ async function comparisonView(path, shown, now, signal) {
 /** @param {string} path @param {FileVersion} fileVersion @param {"left" | "right" | ""} side */
 function versionCard(path, fileVersion, side) {
   const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.writtenAt));
-  const by = fileVersion.end === "deleted" ? "" : fileVersion.by;
+  const by = fileVersion.end === "deleted" ? "" : fileVersion.author;
   return h(
     "section",
     { class: `version ${side}`, "aria-label": t`Version: ${title}` },

@@ -14,7 +14,7 @@ import { snapshotDisplayName } from "../parts/words.js";
  * @property {number} until when it ceased to be seen, as far as anybody knows; Infinity for the present one
  * @property {"now" | "replaced" | "deleted" | "given up" | "in conflict" | "unknown"} end what became of it; of some
  *   only a snapshot tells
- * @property {string} by who wrote it, or who deleted it; "" where nobody knows
+ * @property {string} author who wrote it, or who deleted it; "" where nobody knows
  * @property {string[]} snapshots those that have it
  *
  * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isTruncated: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
@@ -47,13 +47,13 @@ export async function pastOf(path, signal) {
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   writtenAt: entry.updated_at ?? timestamp,
-  by: [authorName(entry), entry.node_name].filter(Boolean).join(t` on `),
+  author: [authorName(entry), entry.node_name].filter(Boolean).join(t` on `),
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
 /** @param {RetainedVersion} kept @returns {FileVersion} */
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
   ...{ version, kind, size, hash, writtenAt: written, until, end },
-  by: authorName({ author }) ?? "",
+  author: authorName({ author }) ?? "",
   snapshots: [],
 });
