@@ -6,7 +6,7 @@ import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";
-import { pastOf } from "./past.js";
+import { fetchFileHistory } from "./past.js";
 
 /** @typedef {import("./past.js").FileVersion} FileVersion */
 /**
@@ -50,7 +50,7 @@ export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown
 
 /** @param {string} path @param {FileVersion} old */
 export async function restoreVersion(path, old) {
-  const { current: now } = await pastOf(path);
+  const { current: now } = await fetchFileHistory(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
   const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
     Promise.reject(currentSession().is_root ? error : explainForbiddenWrite(error)),

@@ -12,7 +12,7 @@ import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./beside.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { fileHistoryLink } from "./links.js";
-import { pastOf } from "./past.js";
+import { fetchFileHistory } from "./past.js";
 
 /** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
 
@@ -22,7 +22,7 @@ let savedScroll = { path: "", top: 0 };
 /** @param {HTMLElement} main @param {string} path @param {string | null} selected id of a version @param {AbortSignal} signal */
 export async function showFileHistory(main, path, selected, signal) {
   const draw = async () => {
-    const fileHistory = await pastOf(path, signal).catch((error) => {
+    const fileHistory = await fetchFileHistory(path, signal).catch((error) => {
       if (error instanceof ApiError && error.status === 404) return null;
       throw error;
     });

@@ -25,7 +25,7 @@ import { snapshotDisplayName } from "../parts/words.js";
 const MAX_VERSIONS = 1000;
 
 /** @param {string} path @param {AbortSignal} [signal] @returns {Promise<FileHistory>} */
-export async function pastOf(path, signal) {
+export async function fetchFileHistory(path, signal) {
   /** @type {{history: HistoryEntry[], kept: RetainedVersion[]}} */
   const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.

@@ -14,7 +14,7 @@ import { formatDate, parentPath, baseName, formatSize, formatCount } from "../pa
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
-import { pastOf } from "./past.js";
+import { fetchFileHistory } from "./past.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").FileVersion} FileVersion */
 /** @typedef {{path: string, entry_type: number, deleted_at: number}} DeletedEntry */
@@ -133,7 +133,7 @@ async function resultRow(entry, day, signal) {
  */
 async function versionsNearDay(entry, day, signal) {
   const { path } = entry;
-  const { current: now, previousVersions } = await pastOf(path, signal);
+  const { current: now, previousVersions } = await fetchFileHistory(path, signal);
   const all = now ? [now, ...previousVersions] : previousVersions;
   const distance = (/** @type {FileVersion} */ { writtenAt: written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);

@@ -1,6 +1,6 @@
 /** Offers to restore the files that an upload replaced. */
 import { revertChange } from "../../history/bringing-back.js";
-import { pastOf } from "../../history/past.js";
+import { fetchFileHistory } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { offerUndo } from "../../parts/undo.js";
@@ -14,7 +14,7 @@ export async function offerUndoReplacement(replaced) {
   /** @type {import("../../history/bringing-back.js").UndoableChange[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
-    const { current: now, previousVersions } = await pastOf(path);
+    const { current: now, previousVersions } = await fetchFileHistory(path);
     if (now?.version !== version) continue;
     // If the replaced version was not retained, an older version may have the same content.
     const old = previousVersions.find((one) => one.hash === hash && one.until >= now.writtenAt);
