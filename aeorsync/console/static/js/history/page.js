@@ -1,7 +1,7 @@
 /** The History page: find lost files by name, or restore a folder to a point in time. */
 import { showFileHistory } from "./file.js";
 import { showPointInTime } from "./moment.js";
-import { showQuestion } from "./question.js";
+import { showLostFileSearch } from "./question.js";
 import { showTimeline } from "./timeline.js";
 import { t } from "../parts/texts.js";
 
@@ -13,5 +13,5 @@ export function show(main, { path, query }, signal) {
   if (at !== null) return showPointInTime(main, path, Number(at), signal);
   if (query.has("timeline")) return showTimeline(main, path, signal);
   if (path !== "/") return showFileHistory(main, path, query.get("version"), signal);
-  return showQuestion(main, query, signal);
+  return showLostFileSearch(main, query, signal);
 }

@@ -25,7 +25,7 @@ const MAX_VERSIONS_PER_FILE = 3;
 const NO_RESULTS_HINT = t`Try a shorter part of the name, or browse the history of the folder that contained the file.`;
 
 /** @param {HTMLElement} main @param {URLSearchParams} query @param {AbortSignal} signal */
-export async function showQuestion(main, query, signal) {
+export async function showLostFileSearch(main, query, signal) {
   const [name, day] = [query.get("name") ?? "", query.get("day") ?? ""];
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
