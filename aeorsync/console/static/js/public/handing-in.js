@@ -14,7 +14,7 @@ const MAX_CONCURRENT_UPLOADS = 2;
 const RETRY_DELAYS_S = [1, 2, 5, 10, 20, 30];
 
 /** @param {import("./link.js").Shared} listing */
-export function handIn(listing) {
+export function uploadLinkPage(listing) {
   const nameInput = h("input", { id: "who", autocomplete: "name", maxlength: 100 });
   const rows = h("ul", { class: "lines" });
   const card = h("div", { class: "card", hidden: true }, rows);

@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { formatDay } from "../parts/words.js";
 import { displayName } from "../files/names.js";
-import { handIn } from "./handing-in.js";
+import { uploadLinkPage } from "./handing-in.js";
 import { below, shared } from "./link.js";
 import { looked } from "./looking.js";
 
@@ -23,7 +23,7 @@ async function showCurrentPath() {
     const listing = await shared(names);
     if (signal.aborted) return;
     document.title = displayName(names.at(-1) ?? listing.title);
-    const content = listing.hand_in ? handIn(listing) : await looked(listing, names, signal);
+    const content = listing.hand_in ? uploadLinkPage(listing) : await looked(listing, names, signal);
     if (!signal.aborted) renderPage(content, t`Available until ${formatDay(listing.expires_at)}`);
   } catch (error) {
     if (isAbortError(error)) return;
