@@ -2,8 +2,8 @@
 import { requestJson } from "../parts/api.js";
 
 /**
- * @typedef {{name: string, entry_type: number, size: number | null, files: number | null, mtime: number | null, content_type: string | null}} Item
- * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: Item[], has_previews: boolean, space: number | null, next: string | null}} Shared
+ * @typedef {{name: string, entry_type: number, size: number | null, files: number | null, mtime: number | null, content_type: string | null}} SharedEntry
+ * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: SharedEntry[], has_previews: boolean, space: number | null, next: string | null}} Shared
  */
 
 /** The link's path, without a trailing slash. */

@@ -9,7 +9,7 @@ import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
 
-/** @typedef {import("./link.js").Item} Item @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
+/** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
 
 const FOLDER_ENTRY_TYPE = 3;
 /** Rows rendered at a time. More are added as the user scrolls near the end. */
@@ -23,7 +23,7 @@ const nameCollator = new Intl.Collator(undefined, { numeric: true, sensitivity: 
 export const looked = async (listing, names, signal) =>
   listing.entry_type === FOLDER_ENTRY_TYPE ? folderView(listing, names, signal) : fileView(listing, names, signal);
 
-/** @param {Item[]} items */
+/** @param {SharedEntry[]} items */
 const sortEntries = (items) =>
   [...items].sort((a, b) => b.entry_type - a.entry_type || nameCollator.compare(a.name, b.name) || (a.name < b.name ? -1 : 1));
 
@@ -65,7 +65,7 @@ function folderView(listing, names, signal) {
   ];
 }
 
-/** Summarizes a folder, such as "8 files, 212 MB", as far as the node has counted. @param {Item[]} items */
+/** Summarizes a folder, such as "8 files, 212 MB", as far as the node has counted. @param {SharedEntry[]} items */
 function describeTotals(items) {
   const isComplete = items.every((item) => item.entry_type !== FOLDER_ENTRY_TYPE || item.files !== null);
   const files = items.reduce((sum, item) => sum + (item.entry_type === FOLDER_ENTRY_TYPE ? (item.files ?? 0) : 1), 0);
@@ -73,7 +73,7 @@ function describeTotals(items) {
   return isComplete ? `${formatCount(files, "file")}, ${formatSize(bytes)}` : formatCount(items.length, "item");
 }
 
-/** @param {Item} item @param {string[]} names where it is */
+/** @param {SharedEntry} item @param {string[]} names where it is */
 function entryRow(item, names) {
   const { name, files, size: bytes } = item;
   const isFolder = item.entry_type === FOLDER_ENTRY_TYPE;
@@ -131,7 +131,7 @@ async function siblingNavigation(names, signal) {
   await complete(listing, parentSegments, signal);
   const files = sortEntries(listing.items).filter((one) => one.entry_type !== FOLDER_ENTRY_TYPE);
   const at = files.findIndex((one) => one.name === names.at(-1));
-  const siblingLink = (/** @type {Item | undefined} */ one, /** @type {"back" | "next"} */ side) => {
+  const siblingLink = (/** @type {SharedEntry | undefined} */ one, /** @type {"back" | "next"} */ side) => {
     if (!one) return h("span");
     const text = h("span", { class: "clip", dir: "auto" }, displayName(one.name));
     const parts = side === "back" ? [icon("back"), text] : [text, icon("next")];
