@@ -13,7 +13,7 @@ import { HOME } from "./link.js";
 const MAX_CONCURRENT_UPLOADS = 2;
 const RETRY_DELAYS_S = [1, 2, 5, 10, 20, 30];
 
-/** @param {import("./link.js").Shared} listing */
+/** @param {import("./link.js").SharedListing} listing */
 export function uploadLinkPage(listing) {
   const nameInput = h("input", { id: "who", autocomplete: "name", maxlength: 100 });
   const rows = h("ul", { class: "lines" });

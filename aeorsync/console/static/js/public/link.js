@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 
 /**
  * @typedef {{name: string, entry_type: number, size: number | null, files: number | null, mtime: number | null, content_type: string | null}} SharedEntry
- * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: SharedEntry[], has_previews: boolean, space: number | null, next: string | null}} Shared
+ * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: SharedEntry[], has_previews: boolean, space: number | null, next: string | null}} SharedListing
  */
 
 /** The link's path, without a trailing slash. */
@@ -13,7 +13,7 @@ const LISTING_HEADERS = { Accept: "application/json" };
 /** Entries requested per page after the first. */
 const PAGE_SIZE = 10_000;
 
-/** Caches visited paths, so navigating back is instant. @type {Map<string, Shared>} */
+/** Caches visited paths, so navigating back is instant. @type {Map<string, SharedListing>} */
 const listingCache = new Map();
 
 /** Returns this page's path relative to the shared item. */
@@ -25,11 +25,11 @@ export const place = (names) => HOME + names.map((name) => `/${encodeURIComponen
 /**
  * Fetches the item at a path. A large folder has only its first entries; see `complete`.
  *
- * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<Shared>}
+ * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<SharedListing>}
  */
 export async function shared(names, headers) {
   const url = place(names);
-  /** @type {Shared} */
+  /** @type {SharedListing} */
   const listing = listingCache.get(url) ?? (await requestJson("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));
   listingCache.set(url, listing);
   return listing;
@@ -37,11 +37,11 @@ export async function shared(names, headers) {
 
 /**
  * Fetches a folder's remaining entries, page by page.
- * @param {Shared} listing @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [onPage] called after each page
+ * @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [onPage] called after each page
  */
 export async function complete(listing, names, signal, onPage) {
   while (listing.next) {
-    /** @type {Shared} */
+    /** @type {SharedListing} */
     const page = await requestJson("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
     signal.throwIfAborted();
     Object.assign(listing, { items: listing.items.concat(page.items), next: page.next });

@@ -9,7 +9,7 @@ import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
 
-/** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
+/** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
 const FOLDER_ENTRY_TYPE = 3;
 /** Rows rendered at a time. More are added as the user scrolls near the end. */
@@ -19,7 +19,7 @@ const SEARCH_FIELD_THRESHOLD = 30;
 
 const nameCollator = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
 
-/** @param {Shared} listing @param {string[]} names where it is @param {AbortSignal} signal @returns {Promise<Child[]>} */
+/** @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @returns {Promise<Child[]>} */
 export const looked = async (listing, names, signal) =>
   listing.entry_type === FOLDER_ENTRY_TYPE ? folderView(listing, names, signal) : fileView(listing, names, signal);
 
@@ -27,7 +27,7 @@ export const looked = async (listing, names, signal) =>
 const sortEntries = (items) =>
   [...items].sort((a, b) => b.entry_type - a.entry_type || nameCollator.compare(a.name, b.name) || (a.name < b.name ? -1 : 1));
 
-/** @param {Shared} listing @param {string[]} names @param {AbortSignal} signal @returns {Child[]} */
+/** @param {SharedListing} listing @param {string[]} names @param {AbortSignal} signal @returns {Child[]} */
 function folderView(listing, names, signal) {
   let items = sortEntries(listing.items);
   let found = items;
@@ -99,7 +99,7 @@ function entryRow(item, names) {
   );
 }
 
-/** @param {Shared} listing @param {string[]} names @param {AbortSignal} signal @returns {Promise<Child[]>} */
+/** @param {SharedListing} listing @param {string[]} names @param {AbortSignal} signal @returns {Promise<Child[]>} */
 async function fileView(listing, names, signal) {
   const [item] = listing.items;
   const type = item.content_type ?? "";
