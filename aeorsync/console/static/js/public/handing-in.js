@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatSize, formatCount } from "../parts/words.js";
-import { HOME } from "./link.js";
+import { LINK_ROOT } from "./link.js";
 
 /** @typedef {import("../parts/dropped.js").LocalFile} LocalFile */
 
@@ -114,7 +114,7 @@ function createFileUpload(file, path) {
   const send = async () => {
     for (const pause of [...RETRY_DELAYS_S, 0]) {
       if (abortController.signal.aborted) return;
-      const { status, error } = await putWithProgress(HOME + encodePath(path), file, id, abortController.signal, onProgress);
+      const { status, error } = await putWithProgress(LINK_ROOT + encodePath(path), file, id, abortController.signal, onProgress);
       if (status === 201) return finish("");
       // A retry may succeed if there was no response or the node is busy.
       const isTransient = status === 0 || status === 429 || status === 503;

@@ -7,7 +7,7 @@ import { requestJson } from "../parts/api.js";
  */
 
 /** The link's path, without a trailing slash. */
-export const HOME = location.pathname.split("/").slice(0, 3).join("/");
+export const LINK_ROOT = location.pathname.split("/").slice(0, 3).join("/");
 
 const LISTING_HEADERS = { Accept: "application/json" };
 /** Entries requested per page after the first. */
@@ -17,10 +17,10 @@ const PAGE_SIZE = 10_000;
 const listingCache = new Map();
 
 /** Returns this page's path relative to the shared item. */
-export const below = () => location.pathname.slice(HOME.length).split("/").filter(Boolean).map(decodeURIComponent);
+export const below = () => location.pathname.slice(LINK_ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
 
 /** Returns the URL of a path inside the shared item. @param {string[]} names */
-export const place = (names) => HOME + names.map((name) => `/${encodeURIComponent(name)}`).join("");
+export const place = (names) => LINK_ROOT + names.map((name) => `/${encodeURIComponent(name)}`).join("");
 
 /**
  * Fetches the item at a path. A large folder has only its first entries; see `complete`.
