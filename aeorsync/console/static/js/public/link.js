@@ -17,7 +17,7 @@ const PAGE_SIZE = 10_000;
 const listingCache = new Map();
 
 /** Returns this page's path relative to the shared item. */
-export const below = () => location.pathname.slice(LINK_ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
+export const currentPathSegments = () => location.pathname.slice(LINK_ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
 
 /** Returns the URL of a path inside the shared item. @param {string[]} names */
 export const place = (names) => LINK_ROOT + names.map((name) => `/${encodeURIComponent(name)}`).join("");

@@ -6,7 +6,7 @@ import { t } from "../parts/texts.js";
 import { formatDay } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { uploadLinkPage } from "./handing-in.js";
-import { below, shared } from "./link.js";
+import { currentPathSegments, shared } from "./link.js";
 import { looked } from "./looking.js";
 
 /** Milliseconds before the loading message appears. */
@@ -17,7 +17,7 @@ let pageController = new AbortController();
 async function showCurrentPath() {
   pageController.abort();
   const { signal } = (pageController = new AbortController());
-  const names = below();
+  const names = currentPathSegments();
   const loadingTimer = setTimeout(() => signal.aborted || renderPage([h("p", { class: "soft", role: "status" }, t`Loading…`)]), LOADING_MESSAGE_DELAY_MS);
   try {
     const listing = await shared(names);
@@ -63,7 +63,7 @@ function passwordForm() {
     event.preventDefault();
     const bytes = new TextEncoder().encode(`:${passwordInput.value}`);
     try {
-      await shared(below(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
+      await shared(currentPathSegments(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
       await showCurrentPath();
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
