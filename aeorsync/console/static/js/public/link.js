@@ -20,7 +20,7 @@ const listingCache = new Map();
 export const currentPathSegments = () => location.pathname.slice(LINK_ROOT.length).split("/").filter(Boolean).map(decodeURIComponent);
 
 /** Returns the URL of a path inside the shared item. @param {string[]} names */
-export const place = (names) => LINK_ROOT + names.map((name) => `/${encodeURIComponent(name)}`).join("");
+export const sharedItemUrl = (names) => LINK_ROOT + names.map((name) => `/${encodeURIComponent(name)}`).join("");
 
 /**
  * Fetches the item at a path. A large folder has only its first entries; see `complete`.
@@ -28,7 +28,7 @@ export const place = (names) => LINK_ROOT + names.map((name) => `/${encodeURICom
  * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<SharedListing>}
  */
 export async function shared(names, headers) {
-  const url = place(names);
+  const url = sharedItemUrl(names);
   /** @type {SharedListing} */
   const listing = listingCache.get(url) ?? (await requestJson("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));
   listingCache.set(url, listing);
@@ -42,7 +42,7 @@ export async function shared(names, headers) {
 export async function complete(listing, names, signal, onPage) {
   while (listing.next) {
     /** @type {SharedListing} */
-    const page = await requestJson("GET", `${place(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
+    const page = await requestJson("GET", `${sharedItemUrl(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });
     signal.throwIfAborted();
     Object.assign(listing, { items: listing.items.concat(page.items), next: page.next });
     onPage?.();
@@ -51,6 +51,6 @@ export async function complete(listing, names, signal, onPage) {
 
 /** Starts a download. The node counts it and returns its URL. @param {string[]} names */
 export async function download(names) {
-  const { url } = await requestJson("POST", place(names));
+  const { url } = await requestJson("POST", sharedItemUrl(names));
   location.assign(url);
 }

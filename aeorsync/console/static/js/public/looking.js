@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
-import { complete, download, place, shared } from "./link.js";
+import { complete, download, sharedItemUrl, shared } from "./link.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -86,7 +86,7 @@ function entryRow(item, names) {
     entryIcon,
     h(
       "a",
-      { class: "grow", href: place(path), "data-inside": true },
+      { class: "grow", href: sharedItemUrl(path), "data-inside": true },
       h("strong", { class: "clip", dir: "auto" }, displayName(name)),
       isFolder && files !== null && h("small", null, formatCount(files, "file")),
     ),
@@ -103,7 +103,7 @@ function entryRow(item, names) {
 async function fileView(listing, names, signal) {
   const [item] = listing.items;
   const type = item.content_type ?? "";
-  const url = `${place(names)}?preview=1`;
+  const url = `${sharedItemUrl(names)}?preview=1`;
   const preview = listing.has_previews && (await previewFile({ url, name: item.name, type, size: item.size ?? 0 }, signal));
   const summary = [formatSize(item.size), item.mtime ? formatDate(item.mtime) : ""].filter(Boolean).join(", ");
   return [
@@ -135,7 +135,7 @@ async function siblingNavigation(names, signal) {
     if (!one) return h("span");
     const text = h("span", { class: "clip", dir: "auto" }, displayName(one.name));
     const parts = side === "back" ? [icon("back"), text] : [text, icon("next")];
-    return h("a", { class: "button quiet", href: place([...parentSegments, one.name]), "data-inside": true }, ...parts);
+    return h("a", { class: "button quiet", href: sharedItemUrl([...parentSegments, one.name]), "data-inside": true }, ...parts);
   };
   return h("nav", { class: "row turn", "aria-label": t`Other files` }, siblingLink(files[at - 1], "back"), siblingLink(files[at + 1], "next"));
 }
@@ -143,7 +143,7 @@ async function siblingNavigation(names, signal) {
 /** @param {string[]} names @param {string} title @param {Child} summary @param {string} buttonLabel of the button; empty for none */
 function pageHeader(names, title, summary, buttonLabel) {
   const parentSegments = names.slice(0, -1);
-  const back = h("a", { class: "way-back", href: place(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));
+  const back = h("a", { class: "way-back", href: sharedItemUrl(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));
   const button = h("button", { class: "primary", onclick: withBusyButton(() => download(names)) }, icon("download"), buttonLabel);
   return h(
     "div",
