@@ -27,7 +27,7 @@ export const sharedItemUrl = (names) => LINK_ROOT + names.map((name) => `/${enco
  *
  * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<SharedListing>}
  */
-export async function shared(names, headers) {
+export async function fetchSharedListing(names, headers) {
   const url = sharedItemUrl(names);
   /** @type {SharedListing} */
   const listing = listingCache.get(url) ?? (await requestJson("GET", `${url}?after=`, { headers: { ...LISTING_HEADERS, ...headers } }));

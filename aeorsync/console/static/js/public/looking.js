@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
-import { complete, download, sharedItemUrl, shared } from "./link.js";
+import { complete, download, sharedItemUrl, fetchSharedListing } from "./link.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -127,7 +127,7 @@ function asyncPlaceholder(pending) {
 /** Builds the links to the previous and next files. @param {string[]} names @param {AbortSignal} signal */
 async function siblingNavigation(names, signal) {
   const parentSegments = names.slice(0, -1);
-  const listing = await shared(parentSegments);
+  const listing = await fetchSharedListing(parentSegments);
   await complete(listing, parentSegments, signal);
   const files = sortEntries(listing.items).filter((one) => one.entry_type !== FOLDER_ENTRY_TYPE);
   const at = files.findIndex((one) => one.name === names.at(-1));

@@ -6,7 +6,7 @@ import { t } from "../parts/texts.js";
 import { formatDay } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { uploadLinkPage } from "./handing-in.js";
-import { currentPathSegments, shared } from "./link.js";
+import { currentPathSegments, fetchSharedListing } from "./link.js";
 import { looked } from "./looking.js";
 
 /** Milliseconds before the loading message appears. */
@@ -20,7 +20,7 @@ async function showCurrentPath() {
   const names = currentPathSegments();
   const loadingTimer = setTimeout(() => signal.aborted || renderPage([h("p", { class: "soft", role: "status" }, t`Loading…`)]), LOADING_MESSAGE_DELAY_MS);
   try {
-    const listing = await shared(names);
+    const listing = await fetchSharedListing(names);
     if (signal.aborted) return;
     document.title = displayName(names.at(-1) ?? listing.title);
     const content = listing.hand_in ? uploadLinkPage(listing) : await looked(listing, names, signal);
@@ -63,7 +63,7 @@ function passwordForm() {
     event.preventDefault();
     const bytes = new TextEncoder().encode(`:${passwordInput.value}`);
     try {
-      await shared(currentPathSegments(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
+      await fetchSharedListing(currentPathSegments(), { Authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
       await showCurrentPath();
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
