@@ -39,7 +39,7 @@ export async function fetchSharedListing(names, headers) {
  * Fetches a folder's remaining entries, page by page.
  * @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [onPage] called after each page
  */
-export async function complete(listing, names, signal, onPage) {
+export async function fetchRemainingEntries(listing, names, signal, onPage) {
   while (listing.next) {
     /** @type {SharedListing} */
     const page = await requestJson("GET", `${sharedItemUrl(names)}?limit=${PAGE_SIZE}&after=${encodeURIComponent(listing.next)}`, { headers: LISTING_HEADERS, signal });

@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
-import { complete, download, sharedItemUrl, fetchSharedListing } from "./link.js";
+import { fetchRemainingEntries, download, sharedItemUrl, fetchSharedListing } from "./link.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -52,7 +52,7 @@ function folderView(listing, names, signal) {
   signal.addEventListener("abort", () => watch.disconnect());
   // Reorder the rows only once, after all entries have loaded.
   const finish = async () => {
-    await complete(listing, names, signal, updateSummary);
+    await fetchRemainingEntries(listing, names, signal, updateSummary);
     items = sortEntries(listing.items);
     draw(Math.max(ROWS_PER_RENDER, rows.childElementCount));
   };
@@ -128,7 +128,7 @@ function asyncPlaceholder(pending) {
 async function siblingNavigation(names, signal) {
   const parentSegments = names.slice(0, -1);
   const listing = await fetchSharedListing(parentSegments);
-  await complete(listing, parentSegments, signal);
+  await fetchRemainingEntries(listing, parentSegments, signal);
   const files = sortEntries(listing.items).filter((one) => one.entry_type !== FOLDER_ENTRY_TYPE);
   const at = files.findIndex((one) => one.name === names.at(-1));
   const siblingLink = (/** @type {SharedEntry | undefined} */ one, /** @type {"back" | "next"} */ side) => {
