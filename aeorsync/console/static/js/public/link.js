@@ -50,7 +50,7 @@ export async function fetchRemainingEntries(listing, names, signal, onPage) {
 }
 
 /** Starts a download. The node counts it and returns its URL. @param {string[]} names */
-export async function download(names) {
+export async function startDownload(names) {
   const { url } = await requestJson("POST", sharedItemUrl(names));
   location.assign(url);
 }

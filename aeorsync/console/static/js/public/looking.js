@@ -7,7 +7,7 @@ import { t } from "../parts/texts.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
-import { fetchRemainingEntries, download, sharedItemUrl, fetchSharedListing } from "./link.js";
+import { fetchRemainingEntries, startDownload, sharedItemUrl, fetchSharedListing } from "./link.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -93,7 +93,7 @@ function entryRow(item, names) {
     !isFolder && h("span", { class: "size" }, formatSize(bytes)),
     h(
       "button",
-      { class: "quiet only-icon", "aria-label": t`Download ${displayName(name)}`, onclick: withBusyButton(() => download(path)) },
+      { class: "quiet only-icon", "aria-label": t`Download ${displayName(name)}`, onclick: withBusyButton(() => startDownload(path)) },
       icon("download"),
     ),
   );
@@ -144,7 +144,7 @@ async function siblingNavigation(names, signal) {
 function pageHeader(names, title, summary, buttonLabel) {
   const parentSegments = names.slice(0, -1);
   const back = h("a", { class: "way-back", href: sharedItemUrl(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));
-  const button = h("button", { class: "primary", onclick: withBusyButton(() => download(names)) }, icon("download"), buttonLabel);
+  const button = h("button", { class: "primary", onclick: withBusyButton(() => startDownload(names)) }, icon("download"), buttonLabel);
   return h(
     "div",
     { class: "page-head" },
