@@ -20,7 +20,7 @@ const SEARCH_FIELD_THRESHOLD = 30;
 const nameCollator = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
 
 /** @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @returns {Promise<Child[]>} */
-export const looked = async (listing, names, signal) =>
+export const sharedItemPage = async (listing, names, signal) =>
   listing.entry_type === FOLDER_ENTRY_TYPE ? folderView(listing, names, signal) : fileView(listing, names, signal);
 
 /** @param {SharedEntry[]} items */

@@ -7,7 +7,7 @@ import { formatDay } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { uploadLinkPage } from "./handing-in.js";
 import { currentPathSegments, fetchSharedListing } from "./link.js";
-import { looked } from "./looking.js";
+import { sharedItemPage } from "./looking.js";
 
 /** Milliseconds before the loading message appears. */
 const LOADING_MESSAGE_DELAY_MS = 500;
@@ -23,7 +23,7 @@ async function showCurrentPath() {
     const listing = await fetchSharedListing(names);
     if (signal.aborted) return;
     document.title = displayName(names.at(-1) ?? listing.title);
-    const content = listing.hand_in ? uploadLinkPage(listing) : await looked(listing, names, signal);
+    const content = listing.hand_in ? uploadLinkPage(listing) : await sharedItemPage(listing, names, signal);
     if (!signal.aborted) renderPage(content, t`Available until ${formatDay(listing.expires_at)}`);
   } catch (error) {
     if (isAbortError(error)) return;
