@@ -11,7 +11,7 @@ import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 
 /** @param {Snapshot} snapshot */
-export async function restoreAll({ id, name, created_at: at }) {
+export async function restoreWholeSnapshot({ id, name, created_at: at }) {
   const text = t`All files on all nodes will be restored as they were ${formatTimeInSentence(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
   if (!(await confirmDialog({ title: t`Restore “${snapshotDisplayName(name)}”?`, text, confirmLabel: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
-import { restoreAll, restorePath } from "./restoring.js";
+import { restoreWholeSnapshot, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 /** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
@@ -39,7 +39,7 @@ export async function showSince(main, idOrName, signal) {
         h("a", { class: "button", href: `#/files?at=${id}` }, icon("files"), t`Browse`),
         h(
           "button",
-          { class: "primary", onclick: withBusyButton(() => restoreAll(snapshot)) },
+          { class: "primary", onclick: withBusyButton(() => restoreWholeSnapshot(snapshot)) },
           icon("undo"),
           t`Restore all files`,
         ),
