@@ -17,7 +17,7 @@ export async function restoreWholeSnapshot({ id, name, created_at: at }) {
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", "/versions/restore", { json: { id } });
   const same = skippedPrivate?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
   const done = (changed ? t`Restored ${formatCount(changed, "file")}.` : same) + describeSkippedPrivateFolders(skippedPrivate);
-  offerUndo(done, id, [["/", before]], skippedPrivate);
+  offerUndoSnapshotRestore(done, id, [["/", before]], skippedPrivate);
 }
 
 /** @param {Snapshot} snapshot @param {string} path */
@@ -25,7 +25,7 @@ export async function restorePath({ id }, path) {
   const { changed, auto_snapshot: before, private: skippedPrivate } = await requestJson("POST", `/versions/restore${encodePath(path)}`, { json: { id } });
   const restoredText = changed > 1 ? t`Restored ${baseName(path)} (${formatCount(changed, "file")}).` : t`Restored ${baseName(path)}.`;
   const done = (changed ? restoredText : skippedPrivate?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + describeSkippedPrivateFolders(skippedPrivate);
-  offerUndo(done, id, [[path, before]], skippedPrivate);
+  offerUndoSnapshotRestore(done, id, [[path, before]], skippedPrivate);
 }
 
 /**
@@ -33,7 +33,7 @@ export async function restorePath({ id }, path) {
  * @param {[string, string | null][]} restored paths, and the snapshots that have them as they were; null where nothing changed
  * @param {string[]} [skippedPrivate] private folders, which stayed as they are
  */
-export function offerUndo(text, id, restored, skippedPrivate = []) {
+export function offerUndoSnapshotRestore(text, id, restored, skippedPrivate = []) {
   const changed = /** @type {[string, string][]} */ (restored.filter(([, before]) => before));
   if (changed.length) offerUndo(text, import.meta.url, undoSnapshotRestore, id, changed, skippedPrivate);
   else showNotice(text);
