@@ -20,7 +20,7 @@ const CHANGE_LABELS = /** @type {const} */ ([
 ]);
 
 /** @param {HTMLElement} main @param {string} idOrName its id or name @param {AbortSignal} signal */
-export async function showSince(main, idOrName, signal) {
+export async function showChangesSinceSnapshot(main, idOrName, signal) {
   /** @type {{items: Snapshot[]}} */
   const { items } = await getJson("/versions/snapshots", signal);
   const snapshot = items.find((item) => item.id === idOrName || item.name === idOrName);
