@@ -10,7 +10,7 @@ import { formatSize, formatCount } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */
-export function care(onStarted) {
+export function toolsSection(onStarted) {
   const start = async (/** @type {string} */ task, /** @type {object} */ json = {}) => {
     await requestJson("POST", `/system/tasks/${task}`, task === "gc" ? { json } : {});
     showNotice(t`The task has started and will continue if you leave this page.`);
