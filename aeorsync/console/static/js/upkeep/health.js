@@ -12,7 +12,7 @@ import { formatNumber, formatList, formatDuration, formatSize, formatCount } fro
 const MAX_NAMED_FILES = 5;
 
 /** @param {Stats} stats @param {Task[]} tasks */
-export function health(stats, tasks) {
+export function healthSection(stats, tasks) {
   const { identity, counts, sizes, memory } = stats;
   const reasons = healthWarnings(stats, tasks);
   const isFull = stats.health.status !== "healthy";
