@@ -18,8 +18,8 @@ export function toolsSection(onStarted) {
   };
   /** @type {[string, string, string, import("../parts/icons.js").IconName, () => Promise<unknown>][]} */
   const rows = [
-    [JOBS.verify.name, JOBS.verify.why, t`Verify`, "check", () => start("verify")],
-    [JOBS.gc.name, JOBS.gc.why, t`Estimate`, "trash", () => openGarbageCollectionDialog(start)],
+    [JOBS.verify.name, JOBS.verify.description, t`Verify`, "check", () => start("verify")],
+    [JOBS.gc.name, JOBS.gc.description, t`Estimate`, "trash", () => openGarbageCollectionDialog(start)],
     [
       t`Compare with other nodes`,
       t`Finds and transfers data that a node missed during syncing.`,

@@ -2,16 +2,16 @@
 import { t } from "../parts/texts.js";
 import { formatSize, formatCount } from "../parts/words.js";
 
-/** @type {Record<string, {name: string, why: string}>} */
+/** @type {Record<string, {name: string, description: string}>} */
 export const JOBS = {
-  snapshot: { name: t`Create snapshot`, why: t`Saves the current state of all files if anything has changed since the last snapshot.` },
-  verify: { name: t`Verify all files`, why: t`Reads all stored data and repairs damage with copies from other nodes.` },
-  gc: { name: t`Free up space`, why: t`Reclaims the space used by unreferenced data.` },
+  snapshot: { name: t`Create snapshot`, description: t`Saves the current state of all files if anything has changed since the last snapshot.` },
+  verify: { name: t`Verify all files`, description: t`Reads all stored data and repairs damage with copies from other nodes.` },
+  gc: { name: t`Free up space`, description: t`Reclaims the space used by unreferenced data.` },
   cleanup: {
     name: t`Remove expired items`,
-    why: t`Removes expired snapshots, sessions and keys.`,
+    description: t`Removes expired snapshots, sessions and keys.`,
   },
-  reindex: { name: t`Reindex`, why: t`Has no effect. Provided for compatibility with AeorDB clients.` },
+  reindex: { name: t`Reindex`, description: t`Has no effect. Provided for compatibility with AeorDB clients.` },
 };
 
 /** @param {string} job */
