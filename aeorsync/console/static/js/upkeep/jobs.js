@@ -18,7 +18,7 @@ export const JOBS = {
 export const jobName = (job) => JOBS[job]?.name ?? job;
 
 /** Describes the result of a task. @param {Record<string, unknown> | null} result */
-export function outcome(result) {
+export function describeTaskResult(result) {
   const figure = (/** @type {string} */ name) => Number(result?.[name] ?? 0);
   if (!result) return "";
   if ("damaged_chunks" in result) {

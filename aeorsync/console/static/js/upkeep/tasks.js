@@ -5,7 +5,7 @@ import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDuration } from "../parts/words.js";
-import { jobName, outcome } from "./jobs.js";
+import { jobName, describeTaskResult } from "./jobs.js";
 
 /** @typedef {import("../shapes.js").Task} Task */
 
@@ -38,7 +38,7 @@ function taskRow(task) {
   const isRunning = task.status === "running";
   const detail = isRunning
     ? [task.checkpoint, task.eta_ms && t`${formatDuration(task.eta_ms)} left`].filter(Boolean).join(", ")
-    : (task.error ?? outcome(task.result));
+    : (task.error ?? describeTaskResult(task.result));
   return [
     [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
     relativeTime(task.completed_at ?? task.started_at ?? task.created_at),
