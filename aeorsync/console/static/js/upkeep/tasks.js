@@ -23,13 +23,13 @@ const MAX_SHOWN_TASKS = 6;
 export function taskTable(items) {
   if (!items.length)
     return h("p", { class: "soft" }, t`No tasks yet. The first scheduled task will run within an hour.`);
-  const activeTasks = items.filter(isOpen);
-  const shown = [...activeTasks, ...items.filter((task) => !isOpen(task)).slice(0, Math.max(0, MAX_SHOWN_TASKS - activeTasks.length))];
+  const activeTasks = items.filter(isTaskActive);
+  const shown = [...activeTasks, ...items.filter((task) => !isTaskActive(task)).slice(0, Math.max(0, MAX_SHOWN_TASKS - activeTasks.length))];
   return table([t`Task`, t`When`, t`Result`, ""], shown.map(taskRow), t`Tasks`);
 }
 
 /** @param {Task} task */
-export const isOpen = ({ status }) => status === "pending" || status === "running";
+export const isTaskActive = ({ status }) => status === "pending" || status === "running";
 
 /** @param {Task} task */
 function taskRow(task) {
@@ -47,7 +47,7 @@ function taskRow(task) {
       isRunning && progressBar(t`Progress of ${name}`, task.progress ?? null),
       detail && h("small", null, detail),
     ],
-    isOpen(task) &&
+    isTaskActive(task) &&
       h(
         "div",
         { class: "row" },
