@@ -1,6 +1,6 @@
 /** Items that need a decision: conflicts, and files deleted while this node was offline. */
 import { encodePath } from "./parts/api.js";
-import { section } from "./parts/bits.js";
+import { section } from "./parts/components.js";
 import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/texts.js";

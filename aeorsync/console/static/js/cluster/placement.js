@@ -1,6 +1,6 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
-import { section, statusBadge, table } from "../parts/bits.js";
+import { section, statusBadge, table } from "../parts/components.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
 import { capitalize, nodeName } from "../parts/nodes.js";

@@ -1,6 +1,6 @@
 /** Cluster-wide folder policies and node roles. */
 import { requestJson, getJson } from "../parts/api.js";
-import { section, table } from "../parts/bits.js";
+import { section, table } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";

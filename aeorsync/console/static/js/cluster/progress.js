@@ -1,5 +1,5 @@
 /** Shows the progress of a running sync. */
-import { progressBar } from "../parts/bits.js";
+import { progressBar } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/words.js";

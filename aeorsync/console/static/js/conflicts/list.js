@@ -1,5 +1,5 @@
 /** The conflict list: folder filter, bulk actions and recently resolved conflicts. */
-import { relativeTime } from "../parts/bits.js";
+import { relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";

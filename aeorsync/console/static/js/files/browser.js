@@ -1,5 +1,5 @@
 /** Shows a folder or search results, and handles selection and actions. */
-import { emptyState } from "../parts/bits.js";
+import { emptyState } from "../parts/components.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/live.js";
 import { withBusyButton, showError } from "../parts/notices.js";

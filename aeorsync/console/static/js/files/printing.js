@@ -1,5 +1,5 @@
 /** Prints all rows of a list, not only the visible ones. */
-import { table } from "../parts/bits.js";
+import { table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js";

@@ -4,7 +4,7 @@
  * served by the node, which must not learn the passphrase.
  */
 import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
-import { emptyState } from "../parts/bits.js";
+import { emptyState } from "../parts/components.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";

@@ -1,6 +1,6 @@
 /** A file's version history, comparing the selected version with the current one. */
 import { ApiError, encodePath } from "../parts/api.js";
-import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";

@@ -3,7 +3,7 @@ import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath } from "../parts/api.js";
-import { emptyState, pageHeading, section } from "../parts/bits.js";
+import { emptyState, pageHeading, section } from "../parts/components.js";
 import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";

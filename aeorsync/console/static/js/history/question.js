@@ -3,7 +3,7 @@ import { hasPermission } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { displayName } from "../files/names.js";
 import { getJson } from "../parts/api.js";
-import { emptyState, pageHeading, relativeTime, section } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime, section } from "../parts/components.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";

@@ -2,7 +2,7 @@
 import { authorName } from "../conflicts/names.js";
 import { displayName } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
-import { emptyState, pageHeading, relativeTime } from "../parts/bits.js";
+import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";

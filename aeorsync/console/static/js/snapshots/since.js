@@ -1,6 +1,6 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
 import { encodePath, getJson } from "../parts/api.js";
-import { emptyState, pageHeading, section } from "../parts/bits.js";
+import { emptyState, pageHeading, section } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/live.js";

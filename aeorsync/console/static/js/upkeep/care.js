@@ -1,6 +1,6 @@
 /** Maintenance actions and their descriptions. */
 import { requestJson } from "../parts/api.js";
-import { section } from "../parts/bits.js";
+import { section } from "../parts/components.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";

@@ -1,6 +1,6 @@
 /** Node health: status, causes, remedies and disk usage. */
 import { displayName } from "../files/names.js";
-import { statusBadge } from "../parts/bits.js";
+import { statusBadge } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";

@@ -1,6 +1,6 @@
 /** Running and recent background tasks. */
 import { requestJson } from "../parts/api.js";
-import { progressBar, relativeTime, statusBadge, table } from "../parts/bits.js";
+import { progressBar, relativeTime, statusBadge, table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/texts.js";

@@ -1,6 +1,6 @@
 /** The upload panel on every page: active, failed and previously unfinished uploads. */
 import { encodePath } from "../../parts/api.js";
-import { progressBar } from "../../parts/bits.js";
+import { progressBar } from "../../parts/components.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";

@@ -1,5 +1,5 @@
 /** A row of the upload panel: one file, a batch of small files, or an unfinished upload. */
-import { progressBar } from "../../parts/bits.js";
+import { progressBar } from "../../parts/components.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/texts.js";
