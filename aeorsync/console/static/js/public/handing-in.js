@@ -1,14 +1,14 @@
 /** The page of an upload link. Each file is retried until the node has it, and is never stored twice. */
 import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
-import { readDroppedItems } from "../parts/dropped.js";
+import { readDroppedItems } from "../parts/dropped-files.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatSize, formatCount } from "../parts/words.js";
 import { LINK_ROOT } from "./link.js";
 
-/** @typedef {import("../parts/dropped.js").LocalFile} LocalFile */
+/** @typedef {import("../parts/dropped-files.js").LocalFile} LocalFile */
 
 const MAX_CONCURRENT_UPLOADS = 2;
 const RETRY_DELAYS_S = [1, 2, 5, 10, 20, 30];
