@@ -2,7 +2,7 @@
 import { getJson } from "../parts/api.js";
 import { section, statusBadge, table } from "../parts/components.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
-import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";

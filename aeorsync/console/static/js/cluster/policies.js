@@ -4,7 +4,7 @@ import { section, table } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { subscribeToEvents } from "../parts/live.js";
+import { subscribeToEvents } from "../parts/events.js";
 import { menuButton } from "../parts/menus.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";

@@ -1,7 +1,7 @@
 /** Shows a folder or search results, and handles selection and actions. */
 import { emptyState } from "../parts/components.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
-import { subscribeToEvents } from "../parts/live.js";
+import { subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { parentPath, baseName } from "../parts/words.js";
@@ -209,7 +209,7 @@ function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
   return now;
 }
 
-/** Whether an event affects a folder. @param {import("../parts/live.js").NodeEvent} news @param {string} folder */
+/** Whether an event affects a folder. @param {import("../parts/events.js").NodeEvent} news @param {string} folder */
 function eventAffectsFolder({ type, payload }, folder) {
   if (/^(versions_restored|reset)$/.test(type)) return true;
   if (!/^(entries_|conflicts_)/.test(type)) return false;

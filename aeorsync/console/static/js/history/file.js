@@ -3,7 +3,7 @@ import { ApiError, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";

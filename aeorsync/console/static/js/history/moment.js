@@ -7,7 +7,7 @@ import { emptyState, pageHeading, section } from "../parts/components.js";
 import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { offerUndo } from "../parts/undo.js";

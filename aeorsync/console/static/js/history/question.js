@@ -7,7 +7,7 @@ import { emptyState, pageHeading, relativeTime, section } from "../parts/compone
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";

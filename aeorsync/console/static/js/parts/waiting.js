@@ -1,6 +1,6 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
 import { getJson } from "./api.js";
-import { coalesceCalls, subscribeToEvents } from "./live.js";
+import { coalesceCalls, subscribeToEvents } from "./events.js";
 import { showError } from "./notices.js";
 
 /** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} UnresolvedConflicts */

@@ -3,7 +3,7 @@ import { encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { coalesceCalls, subscribeToEvents } from "../parts/live.js";
+import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
