@@ -3,7 +3,7 @@ import { encodePath } from "./parts/api.js";
 import { section } from "./parts/components.js";
 import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
-import { t } from "./parts/texts.js";
+import { t } from "./parts/translation.js";
 import { formatConflictCount } from "./parts/waiting.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";

@@ -10,7 +10,7 @@
  * @property {boolean} requiresRoot whether limited keys may do nothing there
  * @property {() => Promise<PageModule>} load
  */
-import { t } from "./parts/texts.js";
+import { t } from "./parts/translation.js";
 
 /** @type {Record<string, Page>} */
 export const PAGES = {

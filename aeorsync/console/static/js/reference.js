@@ -5,7 +5,7 @@
  * @typedef {Record<string, any>} Json a part of the document
  */
 import { requireElement, h } from "./parts/dom.js";
-import { t } from "./parts/texts.js";
+import { t } from "./parts/translation.js";
 
 const OPENAPI_URL = "/openapi.json";
 

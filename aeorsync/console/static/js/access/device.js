@@ -6,7 +6,7 @@ import { folderPicker } from "../files/folders.js";
 import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 
 /** @param {() => unknown} onFinished */

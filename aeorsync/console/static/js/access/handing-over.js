@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, baseName, shellQuote } from "../parts/words.js";
 import { currentSession } from "../session.js";
 import { rulesToGrants, describeRules } from "./rules.js";

@@ -3,7 +3,7 @@ import { requestJson, getJson } from "../parts/api.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate } from "../parts/words.js";
 import { currentSession } from "../session.js";
 import { ruleBuilder, ruleEditor } from "./builder.js";

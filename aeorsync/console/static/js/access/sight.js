@@ -3,7 +3,7 @@ import { fileUrl, requestJson } from "../parts/api.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { parentPath, baseName, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */

@@ -4,7 +4,7 @@ import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Absence} Absence */

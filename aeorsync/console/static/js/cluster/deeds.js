@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */

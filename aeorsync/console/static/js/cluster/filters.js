@@ -1,5 +1,5 @@
 /** Converts sync filters between user input, the node's glob patterns and descriptions. */
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, formatList } from "../parts/words.js";
 
 export const EVERYTHING_LABEL = t`Everything`;

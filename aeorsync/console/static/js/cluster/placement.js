@@ -5,7 +5,7 @@ import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").NodePlacementStatus} NodePlacementStatus */

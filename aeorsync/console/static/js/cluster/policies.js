@@ -8,7 +8,7 @@ import { subscribeToEvents } from "../parts/events.js";
 import { menuButton } from "../parts/menus.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 
 /** @typedef {import("../shapes.js").Policy} Policy @typedef {import("../shapes.js").Member} Member */
 

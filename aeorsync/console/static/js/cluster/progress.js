@@ -1,7 +1,7 @@
 /** Shows the progress of a running sync. */
 import { progressBar } from "../parts/components.js";
 import { h } from "../parts/dom.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").SyncProgress} SyncProgress */

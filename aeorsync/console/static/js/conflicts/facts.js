@@ -1,7 +1,7 @@
 /** Shows metadata for versions that cannot be previewed. */
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { baseName, formatSize } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 

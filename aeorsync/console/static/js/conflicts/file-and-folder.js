@@ -3,7 +3,7 @@ import { fileUrl, encodePath, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { baseName, formatSize, formatCount } from "../parts/words.js";
 import { keepBoth } from "./resolving.js";
 

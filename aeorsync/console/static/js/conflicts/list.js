@@ -4,7 +4,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";

@@ -1,6 +1,6 @@
 /** Names versions by author if that distinguishes them, otherwise by node or time. */
 import { capitalize } from "../parts/nodes.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Version} Version */

@@ -1,7 +1,7 @@
 /** Compares two images side by side, or overlaid with a slider. */
 import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { baseName } from "../parts/words.js";
 import { capitalizeVersionName } from "./names.js";
 

@@ -2,7 +2,7 @@
 import { runForEach } from "../files/each.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { formatList, baseName, formatCount } from "../parts/words.js";
 import { displayName } from "../files/names.js";

@@ -3,7 +3,7 @@ import { emptyState } from "../parts/components.js";
 import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { parentPath, baseName } from "../parts/words.js";
 import { fileHistoryLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";

@@ -4,7 +4,7 @@ import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { shellQuote } from "../parts/words.js";
 import { currentSession } from "../session.js";
 

@@ -1,7 +1,7 @@
 /** Runs an operation on many items and reports any that were not processed. */
 import { ApiError, requestJson, asSentence } from "../parts/api.js";
 import { showError, showProgressNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber } from "../parts/words.js";
 
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */

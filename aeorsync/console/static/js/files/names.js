@@ -1,5 +1,5 @@
 /** Displays file names and types, exposing characters that could disguise a name. */
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 
 /** Bidirectional control characters: "a[override]txt.exe" would look like "aexe.txt". */
 const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;

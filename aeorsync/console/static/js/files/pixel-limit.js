@@ -1,6 +1,6 @@
 /** Keeps pictures with very many pixels from being decoded unasked. A browser decodes an image only when it is drawn. */
 import { h } from "../parts/dom.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 
 /** Decoding takes four bytes for each pixel, however small the file is. */
 export const MAX_PIXELS = 65_000_000;

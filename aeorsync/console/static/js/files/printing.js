@@ -1,7 +1,7 @@
 /** Prints all rows of a list, not only the visible ones. */
 import { table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js";
 import { displayName } from "./names.js";
 

@@ -7,7 +7,7 @@ import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/ap
 import { emptyState } from "../parts/components.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatList, baseName, shellQuote, formatSize, formatCount } from "../parts/words.js";
 
 const PAGE_SIZE = 10_000;

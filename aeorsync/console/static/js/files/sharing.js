@@ -6,7 +6,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
 import { currentSession } from "../session.js";
 

@@ -1,6 +1,6 @@
 /** Decodes text files in UTF-8, UTF-16 or a legacy code page. */
 import { sendRequest } from "../parts/api.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 
 export const MAX_PREVIEW_BYTES = 200_000;
 

@@ -4,7 +4,7 @@ import { openDialog } from "../parts/dialogs.js";
 import { requireElement, h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { downloadEntries } from "./actions.js";
 import { displayName } from "./names.js";
 import { withPixelLimit } from "./pixel-limit.js";

@@ -6,7 +6,7 @@ import { textComparison } from "../conflicts/text.js";
 import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, baseName } from "../parts/words.js";
 
 /** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../shapes.js").Version} Version */

@@ -2,7 +2,7 @@
 import { explainForbiddenWrite } from "../files/actions.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";

@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./beside.js";

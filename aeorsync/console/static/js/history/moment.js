@@ -9,7 +9,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
 import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
 import { currentSession } from "../session.js";

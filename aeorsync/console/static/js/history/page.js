@@ -3,7 +3,7 @@ import { showFileHistory } from "./file.js";
 import { showPointInTime } from "./moment.js";
 import { showLostFileSearch } from "./question.js";
 import { showTimeline } from "./timeline.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 
 export const title = t`History`;
 

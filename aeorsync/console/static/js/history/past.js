@@ -1,7 +1,7 @@
 /** Lists a file's current version and all restorable versions. */
 import { authorName } from "../conflicts/names.js";
 import { encodePath, getJson } from "../parts/api.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { snapshotDisplayName } from "../parts/words.js";
 
 /**

@@ -9,7 +9,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { describeVersionStatus } from "./file.js";

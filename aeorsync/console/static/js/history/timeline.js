@@ -7,7 +7,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/words.js";
 import { pointInTimeLink } from "./links.js";
 

@@ -1,5 +1,5 @@
 /** Copies text, with a fallback for browsers that block the clipboard API without TLS. */
-import { t } from "./texts.js";
+import { t } from "./translation.js";
 
 /** @param {string} text */
 export async function copyToClipboard(text) {

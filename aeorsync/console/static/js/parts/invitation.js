@@ -2,7 +2,7 @@
 import { requestJson, getJson } from "./api.js";
 import { copyableText } from "./dialogs.js";
 import { h } from "./dom.js";
-import { t } from "./texts.js";
+import { t } from "./translation.js";
 
 /** @typedef {{code: string, command: string, path: string | null, url: string, expires_at: number}} Invitation */
 /** @typedef {{state: "open" | "used" | "ended", label: string | null}} InvitationStatus */

@@ -1,7 +1,7 @@
 /** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
 import { currentSession } from "../session.js";
 import { showNotice, showError } from "./notices.js";
-import { t } from "./texts.js";
+import { t } from "./translation.js";
 
 /** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} UndoOffer */
 

@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped-files.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatSize, formatCount } from "../parts/words.js";
 import { LINK_ROOT } from "./link.js";
 

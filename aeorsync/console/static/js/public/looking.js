@@ -3,7 +3,7 @@ import { isAbortError } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, formatSize, formatCount } from "../parts/words.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";

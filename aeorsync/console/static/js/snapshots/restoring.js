@@ -4,7 +4,7 @@ import { describeSkippedPrivateFolders, privateStorePath } from "../files/privat
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/words.js";
 

@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
 import { restoreWholeSnapshot, restorePath } from "./restoring.js";
 

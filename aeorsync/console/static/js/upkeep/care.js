@@ -5,7 +5,7 @@ import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatSize, formatCount } from "../parts/words.js";
 import { JOBS } from "./jobs.js";
 

@@ -3,7 +3,7 @@ import { displayName } from "../files/names.js";
 import { statusBadge } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */

@@ -1,5 +1,5 @@
 /** Names and descriptions of background jobs. */
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatSize, formatCount } from "../parts/words.js";
 
 /** @type {Record<string, {name: string, description: string}>} */

@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 import { progressBar, relativeTime, statusBadge, table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
-import { t } from "../parts/texts.js";
+import { t } from "../parts/translation.js";
 import { formatDuration } from "../parts/words.js";
 import { jobName, describeTaskResult } from "./jobs.js";
 

@@ -1,5 +1,5 @@
 /** Sends requests to the chunking workers. Small files have their own worker, so they never wait for a large file. */
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 
 /** Files below this size in bytes count as small. */
 export const SMALL_FILE_BYTES = 1024 * 1024;

@@ -3,7 +3,7 @@ import { encodePath } from "../../parts/api.js";
 import { progressBar } from "../../parts/components.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";

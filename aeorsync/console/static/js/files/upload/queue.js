@@ -3,7 +3,7 @@
  * continue across pages and resume automatically after a connection failure.
  */
 import { isAbortError } from "../../parts/api.js";
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 import { explainForbiddenWrite } from "../actions.js";
 import { SMALL_FILE_BYTES } from "./cutter.js";
 import { uploadFiles } from "./sending.js";

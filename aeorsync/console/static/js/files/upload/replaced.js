@@ -2,7 +2,7 @@
 import { revertChange } from "../../history/bringing-back.js";
 import { fetchFileHistory } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 import { offerUndo } from "../../parts/undo.js";
 import { baseName, formatCount } from "../../parts/words.js";
 import { runForEach } from "../each.js";

@@ -2,7 +2,7 @@
 import { progressBar } from "../../parts/components.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
 import { displayName } from "../names.js";
 

@@ -5,7 +5,7 @@
  * receives the raw segment and chunks it itself.
  */
 import { ApiError, requestJson, sendRequest } from "../../parts/api.js";
-import { t } from "../../parts/texts.js";
+import { t } from "../../parts/translation.js";
 import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
 
 /**
