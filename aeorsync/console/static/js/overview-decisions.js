@@ -4,7 +4,7 @@ import { section } from "./parts/components.js";
 import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/translation.js";
-import { formatConflictCount } from "./parts/waiting.js";
+import { formatConflictCount } from "./parts/unresolved-conflicts.js";
 import { parentPath, formatList, baseName } from "./parts/words.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
 import { versionNodeName, authorName } from "./conflicts/names.js";
@@ -14,7 +14,7 @@ const MAX_SHOWN_CONFLICTS = 4;
 
 /**
  * @param {import("./shapes.js").Absence | null | undefined} absence
- * @param {import("./parts/waiting.js").UnresolvedConflicts | null} unresolved
+ * @param {import("./parts/unresolved-conflicts.js").UnresolvedConflicts | null} unresolved
  */
 export function pendingDecisionsSection(absence, unresolved) {
   const conflicts = unresolved?.items ?? [];
