@@ -5,7 +5,7 @@ import { h } from "./parts/dom.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/translation.js";
 import { formatConflictCount } from "./parts/unresolved-conflicts.js";
-import { parentPath, formatList, baseName } from "./parts/words.js";
+import { parentPath, formatList, baseName } from "./parts/formatting.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
 import { versionNodeName, authorName } from "./conflicts/names.js";
 import { displayName } from "./files/names.js";

@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, baseName, shellQuote } from "../parts/words.js";
+import { formatDate, baseName, shellQuote } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { rulesToGrants, describeRules } from "./rules.js";
 import { visibleFilesBrowser } from "./sight.js";

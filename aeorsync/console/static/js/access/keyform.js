@@ -4,7 +4,7 @@ import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate } from "../parts/words.js";
+import { formatDate } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { ruleBuilder, ruleEditor } from "./builder.js";
 import { showNewKey } from "./handing-over.js";

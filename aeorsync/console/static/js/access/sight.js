@@ -4,7 +4,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { parentPath, baseName, formatCount } from "../parts/words.js";
+import { parentPath, baseName, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 

@@ -5,7 +5,7 @@ import { h } from "../parts/dom.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, formatCount } from "../parts/words.js";
+import { formatDate, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Absence} Absence */
 

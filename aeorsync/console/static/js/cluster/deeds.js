@@ -4,7 +4,7 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatCount } from "../parts/words.js";
+import { formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */
 

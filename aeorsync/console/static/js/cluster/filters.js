@@ -1,6 +1,6 @@
 /** Converts sync filters between user input, the node's glob patterns and descriptions. */
 import { t } from "../parts/translation.js";
-import { formatDate, formatList } from "../parts/words.js";
+import { formatDate, formatList } from "../parts/formatting.js";
 
 export const EVERYTHING_LABEL = t`Everything`;
 

@@ -6,7 +6,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
+import { formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").NodePlacementStatus} NodePlacementStatus */
 

@@ -2,7 +2,7 @@
 import { progressBar } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").SyncProgress} SyncProgress */
 

@@ -2,7 +2,7 @@
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { baseName, formatSize } from "../parts/words.js";
+import { baseName, formatSize } from "../parts/formatting.js";
 import { previewFile } from "../files/preview.js";
 
 /** @typedef {import("../shapes.js").Version} Version @typedef {{name: string, version: Version}} Side */

@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { baseName, formatSize, formatCount } from "../parts/words.js";
+import { baseName, formatSize, formatCount } from "../parts/formatting.js";
 import { keepBoth } from "./resolving.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict */

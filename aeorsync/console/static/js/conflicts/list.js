@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/words.js";
+import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";
 import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";

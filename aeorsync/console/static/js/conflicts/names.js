@@ -1,7 +1,7 @@
 /** Names versions by author if that distinguishes them, otherwise by node or time. */
 import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
-import { formatDate } from "../parts/words.js";
+import { formatDate } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
 

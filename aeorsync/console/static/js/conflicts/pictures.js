@@ -2,7 +2,7 @@
 import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
-import { baseName } from "../parts/words.js";
+import { baseName } from "../parts/formatting.js";
 import { capitalizeVersionName } from "./names.js";
 
 /** @typedef {{name: string, version: import("../shapes.js").Version}} Side */

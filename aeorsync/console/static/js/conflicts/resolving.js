@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
-import { formatList, baseName, formatCount } from "../parts/words.js";
+import { formatList, baseName, formatCount } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { startsWithProperName, distinctVersionNames, versionNodeName } from "./names.js";
 

@@ -4,7 +4,7 @@ import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { parentPath, baseName } from "../parts/words.js";
+import { parentPath, baseName } from "../parts/formatting.js";
 import { fileHistoryLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";

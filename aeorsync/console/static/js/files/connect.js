@@ -5,7 +5,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
-import { shellQuote } from "../parts/words.js";
+import { shellQuote } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */

@@ -2,7 +2,7 @@
 import { ApiError, requestJson, asSentence } from "../parts/api.js";
 import { showError, showProgressNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber } from "../parts/words.js";
+import { formatNumber } from "../parts/formatting.js";
 
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
 const DEFAULT_CONCURRENCY = 4;

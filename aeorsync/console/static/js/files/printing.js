@@ -2,7 +2,7 @@
 import { table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/formatting.js";
 import { displayName } from "./names.js";
 
 /** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */

@@ -8,7 +8,7 @@ import { emptyState } from "../parts/components.js";
 import { copyableText } from "../parts/dialogs.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatList, baseName, shellQuote, formatSize, formatCount } from "../parts/words.js";
+import { formatList, baseName, shellQuote, formatSize, formatCount } from "../parts/formatting.js";
 
 const PAGE_SIZE = 10_000;
 

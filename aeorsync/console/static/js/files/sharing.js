@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
-import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/words.js";
+import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").ApiKey} ApiKey @typedef {import("../shapes.js").PublicLink} PublicLink */

@@ -7,7 +7,7 @@ import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
-import { formatDate, baseName } from "../parts/words.js";
+import { formatDate, baseName } from "../parts/formatting.js";
 
 /** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../shapes.js").Version} Version */
 

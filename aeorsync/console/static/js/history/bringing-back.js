@@ -4,7 +4,7 @@ import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../part
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { baseName, formatTimeInSentence } from "../parts/words.js";
+import { baseName, formatTimeInSentence } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { fetchFileHistory } from "./past.js";
 

@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { capitalize } from "../parts/nodes.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./beside.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";

@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 

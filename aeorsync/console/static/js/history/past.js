@@ -2,7 +2,7 @@
 import { authorName } from "../conflicts/names.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { t } from "../parts/translation.js";
-import { snapshotDisplayName } from "../parts/words.js";
+import { snapshotDisplayName } from "../parts/formatting.js";
 
 /**
  * @typedef {object} FileVersion a version of a file

@@ -10,7 +10,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/formatting.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";

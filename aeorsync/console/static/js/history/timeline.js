@@ -8,7 +8,7 @@ import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/words.js";
+import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/formatting.js";
 import { pointInTimeLink } from "./links.js";
 
 /**

@@ -1,5 +1,5 @@
 /** Reads files and folders dropped on the page. */
-import { joinPath } from "./words.js";
+import { joinPath } from "./formatting.js";
 
 /**
  * @typedef {{file: File, path: string}} LocalFile

@@ -5,7 +5,7 @@ import { readDroppedItems } from "../parts/dropped-files.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { showNotice, showError, announce } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/formatting.js";
 import { LINK_ROOT } from "./link.js";
 
 /** @typedef {import("../parts/dropped-files.js").LocalFile} LocalFile */

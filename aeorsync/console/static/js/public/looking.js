@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, formatSize, formatCount } from "../parts/words.js";
+import { formatDate, formatSize, formatCount } from "../parts/formatting.js";
 import { previewFile } from "../files/preview.js";
 import { displayName } from "../files/names.js";
 import { fetchRemainingEntries, startDownload, sharedItemUrl, fetchSharedListing } from "./link.js";

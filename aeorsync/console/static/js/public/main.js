@@ -3,7 +3,7 @@ import { ApiError, isAbortError } from "../parts/api.js";
 import { requireElement, h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { formatDay } from "../parts/words.js";
+import { formatDay } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { uploadLinkPage } from "./handing-in.js";
 import { currentPathSegments, fetchSharedListing } from "./link.js";

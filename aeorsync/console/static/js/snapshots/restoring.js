@@ -6,7 +6,7 @@ import { confirmDialog } from "../parts/dialogs.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/words.js";
+import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */
 

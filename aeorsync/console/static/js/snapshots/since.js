@@ -6,7 +6,7 @@ import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/words.js";
+import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/formatting.js";
 import { restoreWholeSnapshot, restorePath } from "./restoring.js";
 
 /** @typedef {import("../shapes.js").Snapshot} Snapshot */

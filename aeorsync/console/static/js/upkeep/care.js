@@ -6,7 +6,7 @@ import { h, replaceContent } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/formatting.js";
 import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */

@@ -4,7 +4,7 @@ import { statusBadge } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/words.js";
+import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */

@@ -1,6 +1,6 @@
 /** Names and descriptions of background jobs. */
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/words.js";
+import { formatSize, formatCount } from "../parts/formatting.js";
 
 /** @type {Record<string, {name: string, description: string}>} */
 export const JOBS = {

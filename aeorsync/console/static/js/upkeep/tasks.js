@@ -4,7 +4,7 @@ import { progressBar, relativeTime, statusBadge, table } from "../parts/componen
 import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDuration } from "../parts/words.js";
+import { formatDuration } from "../parts/formatting.js";
 import { jobName, describeTaskResult } from "./jobs.js";
 
 /** @typedef {import("../shapes.js").Task} Task */

@@ -4,7 +4,7 @@ import { progressBar } from "../../parts/components.js";
 import { requireElement, h } from "../../parts/dom.js";
 import { showError, announce } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
-import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";

@@ -3,7 +3,7 @@ import { progressBar } from "../../parts/components.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/translation.js";
-import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/words.js";
+import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */

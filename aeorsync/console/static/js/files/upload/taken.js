@@ -3,7 +3,7 @@ import { requestJson } from "../../parts/api.js";
 import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/translation.js";
-import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/words.js";
+import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 import { isPrivateMarker, privateFolderError } from "../private.js";
 
