@@ -13,7 +13,7 @@ import { displayName } from "./files/names.js";
 const MAX_SHOWN_CONFLICTS = 4;
 
 /**
- * @param {import("./shapes.js").Absence | null | undefined} absence
+ * @param {import("./api-types.js").Absence | null | undefined} absence
  * @param {import("./parts/unresolved-conflicts.js").UnresolvedConflicts | null} unresolved
  */
 export function pendingDecisionsSection(absence, unresolved) {
@@ -27,7 +27,7 @@ export function pendingDecisionsSection(absence, unresolved) {
   );
 }
 
-/** @param {import("./shapes.js").Absence} absence */
+/** @param {import("./api-types.js").Absence} absence */
 const absenceRow = (absence) =>
   h(
     "li",
@@ -40,7 +40,7 @@ const absenceRow = (absence) =>
 /**
  * Describes who wrote the conflicting versions. Often it is one person on two machines.
  *
- * @param {import("./shapes.js").Version[]} versions
+ * @param {import("./api-types.js").Version[]} versions
  */
 function describeAuthors(versions) {
   const people = new Set(versions.map((version) => authorName(version) ?? versionNodeName(version)));
@@ -49,7 +49,7 @@ function describeAuthors(versions) {
   return nodes.size > 1 ? t`modified on ${formatList([...nodes])}` : t`modified twice by ${[...people][0]}`;
 }
 
-/** @param {import("./shapes.js").Conflict} conflict */
+/** @param {import("./api-types.js").Conflict} conflict */
 function conflictRow({ path, versions }) {
   const href = `#/conflicts${encodePath(path)}`;
   const label = t`Compare the versions of ${baseName(path)}`;

@@ -11,7 +11,7 @@ import { currentSession } from "../session.js";
 import { rulesToGrants, describeRules } from "./rules.js";
 import { visibleFilesBrowser } from "./sight.js";
 
-/** @typedef {import("../shapes.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
+/** @typedef {import("../api-types.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
 
 /** @param {string} key @param {string} label @param {Rule[]} rules */
 export function showNewKey(key, label, rules) {

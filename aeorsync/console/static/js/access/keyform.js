@@ -9,7 +9,7 @@ import { currentSession } from "../session.js";
 import { ruleBuilder, ruleEditor } from "./builder.js";
 import { showNewKey } from "./handing-over.js";
 
-/** @typedef {import("../shapes.js").ApiKey} ApiKey */
+/** @typedef {import("../api-types.js").ApiKey} ApiKey */
 
 const KEY_LIFETIMES = /** @type {[number, string][]} */ ([
   [1, t`1 day`],

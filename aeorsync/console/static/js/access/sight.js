@@ -6,7 +6,7 @@ import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { parentPath, baseName, formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry */
+/** @typedef {import("../api-types.js").Entry} Entry */
 
 const MAX_ENTRIES = 100;
 
@@ -14,7 +14,7 @@ const MAX_ENTRIES = 100;
 export async function visibleFilesBrowser(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {
-    /** @type {import("../shapes.js").ListingPage} */
+    /** @type {import("../api-types.js").ListingPage} */
     const { items, total } = await requestJson("GET", fileUrl(folder, { limit: MAX_ENTRIES }), { headers });
     replaceContent(
       container,

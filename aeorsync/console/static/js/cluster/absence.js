@@ -7,7 +7,7 @@ import { withBusyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDate, formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Absence} Absence */
+/** @typedef {import("../api-types.js").Absence} Absence */
 
 /** Describes how many files are affected. @param {Absence} absence */
 export const describeAbsence = ({ since, files }) =>

@@ -6,7 +6,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Peer} Peer @typedef {import("../shapes.js").Member} Member */
+/** @typedef {import("../api-types.js").Peer} Peer @typedef {import("../api-types.js").Member} Member */
 
 const notifyPeersChanged = () => dispatchEvent(new Event(PEERS_CHANGED_EVENT));
 

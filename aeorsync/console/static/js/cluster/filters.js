@@ -61,7 +61,7 @@ export function describeFilters(includes, excludes) {
 /**
  * Describes a connection's sync scope as configured on both nodes, without a final period.
  *
- * @param {import("../shapes.js").Peer} peer
+ * @param {import("../api-types.js").Peer} peer
  */
 export const describeSyncScope = (peer) =>
   [

@@ -8,7 +8,7 @@ import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Placement} Placement @typedef {import("../shapes.js").NodePlacementStatus} NodePlacementStatus */
+/** @typedef {import("../api-types.js").Placement} Placement @typedef {import("../api-types.js").NodePlacementStatus} NodePlacementStatus */
 
 const POLL_INTERVAL_MS = 3000;
 

@@ -10,7 +10,7 @@ import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 
-/** @typedef {import("../shapes.js").Policy} Policy @typedef {import("../shapes.js").Member} Member */
+/** @typedef {import("../api-types.js").Policy} Policy @typedef {import("../api-types.js").Member} Member */
 
 const INHERIT = "";
 const INHERIT_LABEL = t`Inherit from parent folder`;

@@ -4,7 +4,7 @@ import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
 import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").SyncProgress} SyncProgress */
+/** @typedef {import("../api-types.js").SyncProgress} SyncProgress */
 
 /** Before this many milliseconds, a speed estimate is unreliable. */
 const MIN_ESTIMATE_MS = 2000;

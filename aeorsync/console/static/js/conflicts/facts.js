@@ -5,7 +5,7 @@ import { t } from "../parts/translation.js";
 import { baseName, formatSize } from "../parts/formatting.js";
 import { previewFile } from "../files/preview.js";
 
-/** @typedef {import("../shapes.js").Version} Version @typedef {{name: string, version: Version}} Side */
+/** @typedef {import("../api-types.js").Version} Version @typedef {{name: string, version: Version}} Side */
 
 const PREVIEWABLE_TYPES = /^(image|audio|video)\/|pdf/;
 

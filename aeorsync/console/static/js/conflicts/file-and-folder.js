@@ -7,14 +7,14 @@ import { t } from "../parts/translation.js";
 import { baseName, formatSize, formatCount } from "../parts/formatting.js";
 import { keepBoth } from "./resolving.js";
 
-/** @typedef {import("../shapes.js").Conflict} Conflict */
+/** @typedef {import("../api-types.js").Conflict} Conflict */
 
 const MAX_LISTED_ITEMS = 4;
 
 /** @param {Conflict} conflict @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
 export async function fileAndFolderConflictView(conflict, signal) {
   const { path, versions } = conflict;
-  /** @type {import("../shapes.js").ListingPage} */
+  /** @type {import("../api-types.js").ListingPage} */
   const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
   const inside = t`Contains ${formatCount(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;

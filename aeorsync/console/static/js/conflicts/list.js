@@ -10,7 +10,7 @@ import { displayName } from "../files/names.js";
 import { versionNodeName, authorName } from "./names.js";
 import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";
 
-/** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
+/** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
 
 const MAX_RECENT_RESOLUTIONS = 5;
 const MAX_AUTHOR_OPTIONS = 4;

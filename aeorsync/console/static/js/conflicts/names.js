@@ -3,7 +3,7 @@ import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
 import { formatDate } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Version} Version */
+/** @typedef {import("../api-types.js").Version} Version */
 
 /** User and node names seen so far. @type {Set<string>} */
 const properNames = new Set();

@@ -5,7 +5,7 @@ import { t } from "../parts/translation.js";
 import { baseName } from "../parts/formatting.js";
 import { capitalizeVersionName } from "./names.js";
 
-/** @typedef {{name: string, version: import("../shapes.js").Version}} Side */
+/** @typedef {{name: string, version: import("../api-types.js").Version}} Side */
 
 /** The selected comparison mode, kept while the page is open. */
 let isOverlayMode = false;

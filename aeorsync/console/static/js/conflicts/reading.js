@@ -2,7 +2,7 @@
 import { sendRequest } from "../parts/api.js";
 import { bytesToText } from "./texts.js";
 
-/** @typedef {import("../shapes.js").Version} Version */
+/** @typedef {import("../api-types.js").Version} Version */
 
 const MAX_TEXT_BYTES = 1_000_000;
 const BINARY_TYPES = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|opendocument/;

@@ -8,7 +8,7 @@ import { formatList, baseName, formatCount } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { startsWithProperName, distinctVersionNames, versionNodeName } from "./names.js";
 
-/** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
+/** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
 
 /** Resolutions made in this window, newest first. @type {Resolution[]} */

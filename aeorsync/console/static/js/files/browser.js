@@ -21,7 +21,7 @@ import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
 import { openImageViewer } from "./viewer.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
+/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
 /**
  * @typedef {object} BrowserLocation
  * @property {string} path

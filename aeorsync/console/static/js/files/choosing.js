@@ -1,7 +1,7 @@
 /** Tracks the selection by name, regardless of which rows are loaded. */
 import { showError } from "../parts/notices.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry */
+/** @typedef {import("../api-types.js").Entry} Entry */
 
 export class FileSelection {
   /** @type {Map<string, Entry>} */

@@ -118,7 +118,7 @@ async function measureStore(store, snapshot, signal) {
   /** @type {string | null} */
   let after = "";
   while (after !== null) {
-    /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
+    /** @type {{items: import("../api-types.js").Entry[], next: string | null}} */
     const page = await getJson(`${fileUrl(store, { snapshot, depth: -1, limit: PAGE_SIZE })}&after=${encodeURIComponent(after)}`, signal);
     for (const { path, size: bytes } of page.items) {
       if (path.startsWith(`${store}/.`)) continue; // encrypted names never contain a dot

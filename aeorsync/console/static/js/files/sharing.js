@@ -10,7 +10,7 @@ import { t } from "../parts/translation.js";
 import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("../shapes.js").ApiKey} ApiKey @typedef {import("../shapes.js").PublicLink} PublicLink */
+/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../api-types.js").ApiKey} ApiKey @typedef {import("../api-types.js").PublicLink} PublicLink */
 
 const DAY_MS = 86_400_000;
 const LOOPBACK_HOST = /^(localhost|127\.|\[::1\])/;

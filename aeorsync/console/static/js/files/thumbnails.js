@@ -8,7 +8,7 @@ import { THUMBNAIL_DATABASE } from "../session.js";
 import { hasPermission } from "./actions.js";
 import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry */
+/** @typedef {import("../api-types.js").Entry} Entry */
 
 const [WIDTH, HEIGHT] = [168, 120];
 const MAX_IMAGE_BYTES = 30_000_000;

@@ -10,7 +10,7 @@ import { displayName } from "./names.js";
 import { withPixelLimit } from "./pixel-limit.js";
 import { isViewableImage } from "./thumbnails.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry */
+/** @typedef {import("../api-types.js").Entry} Entry */
 
 /** The minimum swipe distance, in pixels. */
 const MIN_SWIPE_PIXELS = 50;

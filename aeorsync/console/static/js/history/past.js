@@ -19,7 +19,7 @@ import { snapshotDisplayName } from "../parts/formatting.js";
  *
  * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isTruncated: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
  *   `olds`: the latest first
- * @typedef {import("../shapes.js").HistoryEntry} HistoryEntry @typedef {import("../shapes.js").RetainedVersion} RetainedVersion
+ * @typedef {import("../api-types.js").HistoryEntry} HistoryEntry @typedef {import("../api-types.js").RetainedVersion} RetainedVersion
  */
 
 const MAX_VERSIONS = 1000;

@@ -16,7 +16,7 @@ import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 import { fetchFileHistory } from "./past.js";
 
-/** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").FileVersion} FileVersion */
+/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("./past.js").FileVersion} FileVersion */
 /** @typedef {{path: string, entry_type: number, deleted_at: number}} DeletedEntry */
 
 const DAY_MS = 86_400_000;

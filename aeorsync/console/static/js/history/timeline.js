@@ -15,7 +15,7 @@ import { pointInTimeLink } from "./links.js";
  * @typedef {object} TimelineEntry
  * @property {number} began_at
  * @property {number | null} restore_at
- * @property {NonNullable<import("../shapes.js").Version["author"]>[]} authors
+ * @property {NonNullable<import("../api-types.js").Version["author"]>[]} authors
  * @property {number} added
  * @property {number} changed
  * @property {number} renamed

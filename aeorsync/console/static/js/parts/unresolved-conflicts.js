@@ -3,7 +3,7 @@ import { getJson } from "./api.js";
 import { coalesceCalls, subscribeToEvents } from "./events.js";
 import { showError } from "./notices.js";
 
-/** @typedef {{items: import("../shapes.js").Conflict[], more: boolean}} UnresolvedConflicts */
+/** @typedef {{items: import("../api-types.js").Conflict[], more: boolean}} UnresolvedConflicts */
 
 const MAX_CONFLICTS = 100;
 

@@ -8,7 +8,7 @@ import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Snapshot} Snapshot */
+/** @typedef {import("../api-types.js").Snapshot} Snapshot */
 
 /** @param {Snapshot} snapshot */
 export async function restoreWholeSnapshot({ id, name, created_at: at }) {

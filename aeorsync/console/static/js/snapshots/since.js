@@ -9,7 +9,7 @@ import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/formatting.js";
 import { restoreWholeSnapshot, restorePath } from "./restoring.js";
 
-/** @typedef {import("../shapes.js").Snapshot} Snapshot */
+/** @typedef {import("../api-types.js").Snapshot} Snapshot */
 /** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
 
 const MAX_CHANGES = 1000;

@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
 import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
-/** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
+/** @typedef {import("../api-types.js").Stats} Stats @typedef {import("../api-types.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
 
 const MAX_NAMED_FILES = 5;

@@ -7,7 +7,7 @@ import { t } from "../parts/translation.js";
 import { formatDuration } from "../parts/formatting.js";
 import { jobName, describeTaskResult } from "./jobs.js";
 
-/** @typedef {import("../shapes.js").Task} Task */
+/** @typedef {import("../api-types.js").Task} Task */
 
 const STATUS_BADGES = /** @type {Record<string, [import("../parts/nodes.js").Severity, string]>} */ ({
   pending: ["waiting", t`Queued`],
