@@ -6,7 +6,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDate } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
-import { ruleBuilder, ruleEditor } from "./builder.js";
+import { ruleBuilder, ruleEditor } from "./rule-builder.js";
 import { showNewKey } from "./handing-over.js";
 
 /** @typedef {import("../api-types.js").ApiKey} ApiKey */
