@@ -7,7 +7,7 @@ import { t } from "../parts/translation.js";
 import { formatDate } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { ruleBuilder, ruleEditor } from "./rule-builder.js";
-import { showNewKey } from "./handing-over.js";
+import { showNewKey } from "./new-key.js";
 
 /** @typedef {import("../api-types.js").ApiKey} ApiKey */
 
