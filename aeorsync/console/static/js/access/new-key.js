@@ -9,7 +9,7 @@ import { t } from "../parts/translation.js";
 import { formatDate, baseName, shellQuote } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { rulesToGrants, describeRules } from "./rules.js";
-import { visibleFilesBrowser } from "./sight.js";
+import { visibleFilesBrowser } from "./visible-files.js";
 
 /** @typedef {import("../api-types.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */
 
