@@ -1,5 +1,5 @@
 /** Compares a previous version with the current file. */
-import { compareMetadata } from "../conflicts/facts.js";
+import { compareMetadata } from "../conflicts/metadata.js";
 import { compareImages } from "../conflicts/pictures.js";
 import { fetchVersionText } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
