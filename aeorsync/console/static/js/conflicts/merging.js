@@ -6,7 +6,7 @@
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
  * @typedef {"left" | "right" | "two"} HunkChoice what stays of a clash
  */
-import { commonSubsequence } from "./matching.js";
+import { commonSubsequence } from "./diff.js";
 
 /** @param {DecodedText} left @param {DecodedText} right @param {DecodedText | null} base null where nobody has it any more @returns {Hunk[]} */
 export function computeHunks(left, right, base) {
@@ -125,7 +125,7 @@ function twoWayHunks(left, right) {
   /** @type {Hunk[]} */
   const parts = [];
   let [l, r] = [0, 0];
-  const end = /** @type {import("./matching.js").IndexPair} */ ([left.length, right.length]);
+  const end = /** @type {import("./diff.js").IndexPair} */ ([left.length, right.length]);
   for (const [toLeft, toRight] of [...commonSubsequence(left, right), end]) {
     if (toLeft > l || toRight > r)
       parts.push({ kind: "clash", base: [], left: left.slice(l, toLeft), right: right.slice(r, toRight) });
