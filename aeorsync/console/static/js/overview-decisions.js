@@ -7,7 +7,7 @@ import { t } from "./parts/translation.js";
 import { formatConflictCount } from "./parts/unresolved-conflicts.js";
 import { parentPath, formatList, baseName } from "./parts/formatting.js";
 import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
-import { versionNodeName, authorName } from "./conflicts/names.js";
+import { versionNodeName, authorName } from "./conflicts/version-names.js";
 import { displayName } from "./files/names.js";
 
 const MAX_SHOWN_CONFLICTS = 4;

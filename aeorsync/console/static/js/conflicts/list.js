@@ -7,7 +7,7 @@ import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
-import { versionNodeName, authorName } from "./names.js";
+import { versionNodeName, authorName } from "./version-names.js";
 import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */

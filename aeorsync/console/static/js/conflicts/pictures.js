@@ -3,7 +3,7 @@ import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
 import { baseName } from "../parts/formatting.js";
-import { capitalizeVersionName } from "./names.js";
+import { capitalizeVersionName } from "./version-names.js";
 
 /** @typedef {{name: string, version: import("../api-types.js").Version}} Side */
 

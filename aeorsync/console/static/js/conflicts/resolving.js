@@ -6,7 +6,7 @@ import { t } from "../parts/translation.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
 import { formatList, baseName, formatCount } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
-import { startsWithProperName, distinctVersionNames, versionNodeName } from "./names.js";
+import { startsWithProperName, distinctVersionNames, versionNodeName } from "./version-names.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */

@@ -1,5 +1,5 @@
 /** Lists a file's current version and all restorable versions. */
-import { authorName } from "../conflicts/names.js";
+import { authorName } from "../conflicts/version-names.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { t } from "../parts/translation.js";
 import { snapshotDisplayName } from "../parts/formatting.js";

@@ -1,5 +1,5 @@
 /** A folder's timeline: when files changed, who changed them, and signs of damage. */
-import { authorName } from "../conflicts/names.js";
+import { authorName } from "../conflicts/version-names.js";
 import { displayName } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
