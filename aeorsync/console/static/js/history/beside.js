@@ -1,6 +1,6 @@
 /** Compares a previous version with the current file. */
 import { compareMetadata } from "../conflicts/metadata.js";
-import { compareImages } from "../conflicts/pictures.js";
+import { compareImages } from "../conflicts/images.js";
 import { fetchVersionText } from "../conflicts/reading.js";
 import { textComparison } from "../conflicts/text.js";
 import { previewFile } from "../files/preview.js";
