@@ -1,7 +1,7 @@
 /** Compares a previous version with the current file. */
 import { compareMetadata } from "../conflicts/metadata.js";
 import { compareImages } from "../conflicts/images.js";
-import { fetchVersionText } from "../conflicts/reading.js";
+import { fetchVersionText } from "../conflicts/fetch-text.js";
 import { textComparison } from "../conflicts/text.js";
 import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
