@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { baseName, formatSize, formatCount } from "../parts/formatting.js";
-import { keepBoth } from "./resolving.js";
+import { keepBoth } from "./resolve.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict */
 

@@ -8,7 +8,7 @@ import { t } from "../parts/translation.js";
 import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { versionNodeName, authorName } from "./version-names.js";
-import { recentResolutions, resolveMany, undoResolution } from "./resolving.js";
+import { recentResolutions, resolveMany, undoResolution } from "./resolve.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
 
