@@ -2,7 +2,7 @@
 import { compareMetadata } from "../conflicts/metadata.js";
 import { compareImages } from "../conflicts/images.js";
 import { fetchVersionText } from "../conflicts/fetch-text.js";
-import { textComparison } from "../conflicts/text.js";
+import { textComparison } from "../conflicts/text-comparison.js";
 import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
