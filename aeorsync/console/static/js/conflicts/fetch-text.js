@@ -1,6 +1,6 @@
 /** Fetches the contents of text versions. */
 import { sendRequest } from "../parts/api.js";
-import { bytesToText } from "./texts.js";
+import { bytesToText } from "./encodings.js";
 
 /** @typedef {import("../api-types.js").Version} Version */
 

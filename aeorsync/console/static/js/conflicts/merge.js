@@ -1,7 +1,7 @@
 /**
  * Line-based three-way merge.
  *
- * @typedef {import("./texts.js").DecodedText} DecodedText
+ * @typedef {import("./encodings.js").DecodedText} DecodedText
  * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Hunk
  *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
  * @typedef {"left" | "right" | "two"} HunkChoice what stays of a clash
