@@ -8,7 +8,7 @@ import { parentPath, baseName } from "../parts/formatting.js";
 import { fileHistoryLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
-import { FileSelection } from "./choosing.js";
+import { FileSelection } from "./selection.js";
 import { startRowDrag } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
