@@ -9,7 +9,7 @@ import { fileHistoryLink, timelineLink } from "../history/links.js";
 import { currentSession } from "../session.js";
 import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { FileSelection } from "./selection.js";
-import { startRowDrag } from "./dropping.js";
+import { startRowDrag } from "./drag-and-drop.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
