@@ -1,5 +1,5 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
-import { runForEach } from "../files/each.js";
+import { runForEach } from "../files/bulk.js";
 import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";

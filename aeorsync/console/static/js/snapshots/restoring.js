@@ -1,5 +1,5 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
-import { runForEach } from "../files/each.js";
+import { runForEach } from "../files/bulk.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
 import { requestJson, encodePath, getJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";

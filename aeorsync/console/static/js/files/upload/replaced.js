@@ -5,7 +5,7 @@ import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
 import { offerUndo } from "../../parts/undo.js";
 import { baseName, formatCount } from "../../parts/formatting.js";
-import { runForEach } from "../each.js";
+import { runForEach } from "../bulk.js";
 
 /** @typedef {{path: string, version: string, hash: string}} ReplacedFile `version`: what was written; `hash`: of what was there */
 
