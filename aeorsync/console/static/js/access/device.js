@@ -2,7 +2,7 @@
 import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { folderPicker } from "../files/folders.js";
+import { folderPicker } from "../files/folder-picker.js";
 import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
 import { withBusyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";

@@ -1,6 +1,6 @@
 /** Searches existing and deleted files by part of their name, and lists their versions near a date. */
 import { hasPermission } from "../files/actions.js";
-import { folderPicker } from "../files/folders.js";
+import { folderPicker } from "../files/folder-picker.js";
 import { displayName } from "../files/names.js";
 import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/components.js";
