@@ -15,7 +15,7 @@ import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { openShareDialog } from "./sharing.js";
 import { fileRow, columnHeaders } from "./row.js";
-import { virtualList } from "./rows.js";
+import { virtualList } from "./virtual-list.js";
 import { isViewableImage } from "./thumbnails.js";
 import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
@@ -38,7 +38,7 @@ const order = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort 
 /**
  * Saved list positions, restored when the user navigates back.
  *
- * @type {Map<string, {listing: Listing, spot: import("./rows.js").ListPosition}>}
+ * @type {Map<string, {listing: Listing, spot: import("./virtual-list.js").ListPosition}>}
  */
 const visitedListings = new Map();
 const MAX_VISITED_LISTINGS = 10;
