@@ -13,7 +13,7 @@ import { startRowDrag } from "./drag-and-drop.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
-import { openShareDialog } from "./sharing.js";
+import { openShareDialog } from "./public-links.js";
 import { fileRow, columnHeaders } from "./row.js";
 import { virtualList } from "./virtual-list.js";
 import { isViewableImage } from "./thumbnails.js";
