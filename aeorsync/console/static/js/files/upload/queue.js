@@ -5,7 +5,7 @@
 import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/translation.js";
 import { explainForbiddenWrite } from "../actions.js";
-import { SMALL_FILE_BYTES } from "./cutter.js";
+import { SMALL_FILE_BYTES } from "./chunk-workers.js";
 import { uploadFiles } from "./sending.js";
 
 /**

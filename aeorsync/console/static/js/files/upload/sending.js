@@ -6,7 +6,7 @@
  */
 import { ApiError, requestJson, sendRequest } from "../../parts/api.js";
 import { t } from "../../parts/translation.js";
-import { SMALL_FILE_BYTES, chunkFile } from "./cutter.js";
+import { SMALL_FILE_BYTES, chunkFile } from "./chunk-workers.js";
 
 /**
  * @typedef {{file: File, path: string, base: string | null, hash?: string}} PlannedFile `base` and `hash`: ETag and content of
