@@ -1,6 +1,6 @@
 /** Chunks and hashes files in a worker, which keeps the page responsive. */
 import { blake3, allocateBlocks } from "./blake3.js";
-import { MAX_CHUNK_BYTES, findChunkEnd } from "./cutting.js";
+import { MAX_CHUNK_BYTES, findChunkEnd } from "./fastcdc.js";
 
 const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
 const buffer = allocateBlocks(CHUNK_ID_PREFIX.length + MAX_CHUNK_BYTES);
