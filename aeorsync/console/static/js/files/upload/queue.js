@@ -6,10 +6,10 @@ import { isAbortError } from "../../parts/api.js";
 import { t } from "../../parts/translation.js";
 import { explainForbiddenWrite } from "../actions.js";
 import { SMALL_FILE_BYTES } from "./chunk-workers.js";
-import { uploadFiles } from "./sending.js";
+import { uploadFiles } from "./transfer.js";
 
 /**
- * @typedef {import("./sending.js").PlannedFile} PlannedFile
+ * @typedef {import("./transfer.js").PlannedFile} PlannedFile
  * @typedef {object} Upload what somebody dropped or chose at once
  * @property {string} into the folder it goes to
  * @property {string[]} names what was dropped

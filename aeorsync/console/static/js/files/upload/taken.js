@@ -9,7 +9,7 @@ import { isPrivateMarker, privateFolderError } from "../private.js";
 
 /**
  * @typedef {{file: File, path: string}} LocalFile
- * @typedef {import("./sending.js").PlannedFile} PlannedFile
+ * @typedef {import("./transfer.js").PlannedFile} PlannedFile
  * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} ExistingFile
  * @typedef {"replace" | "both" | "skip"} OverwriteChoice
  */
