@@ -10,7 +10,7 @@ import { rejectPrivateStorePaths } from "../private.js";
 import { UploadQueue } from "./queue.js";
 import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
 import { offerUndoReplacement } from "./replaced.js";
-import { planUpload } from "./taken.js";
+import { planUpload } from "./existing-files.js";
 import { trackUpload, removeUploadRecord, saveUploadProgress, listUnfinishedUploads } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
@@ -40,7 +40,7 @@ let autoCloseTimer = 0;
 /**
  * Uploads dropped or selected files.
  *
- * @param {string} into @param {import("./taken.js").LocalFile[]} files @param {string[]} folders
+ * @param {string} into @param {import("./existing-files.js").LocalFile[]} files @param {string[]} folders
  * @param {string[]} [unreadable] what this device does not let the browser read
  */
 export async function startUpload(into, files, folders, unreadable = []) {
