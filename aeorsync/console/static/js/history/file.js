@@ -9,7 +9,7 @@ import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
-import { compareWithCurrent, versionContentUrl } from "./beside.js";
+import { compareWithCurrent, versionContentUrl } from "./comparison.js";
 import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
 import { fileHistoryLink } from "./links.js";
 import { fetchFileHistory } from "./past.js";
