@@ -10,7 +10,7 @@ import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./comparison.js";
-import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
+import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { fileHistoryLink } from "./links.js";
 import { fetchFileHistory } from "./past.js";
 

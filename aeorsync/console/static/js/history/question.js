@@ -11,7 +11,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/formatting.js";
-import { restoreVersion, canRestoreVersion } from "./bringing-back.js";
+import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 import { fetchFileHistory } from "./past.js";

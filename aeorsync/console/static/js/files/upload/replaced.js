@@ -1,5 +1,5 @@
 /** Offers to restore the files that an upload replaced. */
-import { revertChange } from "../../history/bringing-back.js";
+import { revertChange } from "../../history/restore-version.js";
 import { fetchFileHistory } from "../../history/past.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
@@ -11,7 +11,7 @@ import { runForEach } from "../bulk.js";
 
 /** @param {ReplacedFile[]} replaced */
 export async function offerUndoReplacement(replaced) {
-  /** @type {import("../../history/bringing-back.js").UndoableChange[]} */
+  /** @type {import("../../history/restore-version.js").UndoableChange[]} */
   const changes = [];
   for (const { path, version, hash } of replaced) {
     const { current: now, previousVersions } = await fetchFileHistory(path);
@@ -27,7 +27,7 @@ export async function offerUndoReplacement(replaced) {
 /** @param {{path: string}[]} files */
 const describeFiles = (files) => (files.length === 1 ? baseName(files[0].path) : formatCount(files.length, "file"));
 
-/** @param {import("../../history/bringing-back.js").UndoableChange[]} changes */
+/** @param {import("../../history/restore-version.js").UndoableChange[]} changes */
 export async function restoreReplacedFiles(changes) {
   const restored = await runForEach(changes, revertChange);
   if (restored.length === 1) showNotice(t`Restored the previous version of ${describeFiles(restored)}.`);
