@@ -1,6 +1,6 @@
 /** The History page: find lost files by name, or restore a folder to a point in time. */
 import { showFileHistory } from "./file.js";
-import { showPointInTime } from "./moment.js";
+import { showPointInTime } from "./point-in-time.js";
 import { showLostFileSearch } from "./question.js";
 import { showTimeline } from "./timeline.js";
 import { t } from "../parts/translation.js";
