@@ -9,7 +9,7 @@ import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
 import { formatDate, baseName } from "../parts/formatting.js";
 
-/** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../api-types.js").Version} Version */
+/** @typedef {import("./versions.js").FileVersion} FileVersion @typedef {import("../api-types.js").Version} Version */
 
 /** Returns the URL of a version's content. @param {string} path @param {FileVersion} old */
 export const versionContentUrl = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });

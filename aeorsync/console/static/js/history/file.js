@@ -12,9 +12,9 @@ import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./comparison.js";
 import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { fileHistoryLink } from "./links.js";
-import { fetchFileHistory } from "./past.js";
+import { fetchFileHistory } from "./versions.js";
 
-/** @typedef {import("./past.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
+/** @typedef {import("./versions.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
 
 /** The scroll position, restored when another version is opened. @type {{path: string, top: number}} */
 let savedScroll = { path: "", top: 0 };
@@ -62,7 +62,7 @@ export async function showFileHistory(main, path, selected, signal) {
   await draw();
 }
 
-/** @param {string} path @param {import("./past.js").FileHistory} past */
+/** @param {string} path @param {import("./versions.js").FileHistory} past */
 function historyHeading(path, { current: now, previousVersions }) {
   const folder = parentPath(path);
   const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;

@@ -14,9 +14,9 @@ import { formatDate, parentPath, baseName, formatSize, formatCount } from "../pa
 import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
-import { fetchFileHistory } from "./past.js";
+import { fetchFileHistory } from "./versions.js";
 
-/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("./past.js").FileVersion} FileVersion */
+/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("./versions.js").FileVersion} FileVersion */
 /** @typedef {{path: string, entry_type: number, deleted_at: number}} DeletedEntry */
 
 const DAY_MS = 86_400_000;

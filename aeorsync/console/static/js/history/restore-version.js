@@ -6,9 +6,9 @@ import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
 import { baseName, formatTimeInSentence } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
-import { fetchFileHistory } from "./past.js";
+import { fetchFileHistory } from "./versions.js";
 
-/** @typedef {import("./past.js").FileVersion} FileVersion */
+/** @typedef {import("./versions.js").FileVersion} FileVersion */
 /**
  * @typedef {object} UndoableChange
  * @property {string} path

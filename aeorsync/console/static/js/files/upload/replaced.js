@@ -1,6 +1,6 @@
 /** Offers to restore the files that an upload replaced. */
 import { revertChange } from "../../history/restore-version.js";
-import { fetchFileHistory } from "../../history/past.js";
+import { fetchFileHistory } from "../../history/versions.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
 import { offerUndo } from "../../parts/undo.js";
