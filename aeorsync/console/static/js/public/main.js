@@ -5,7 +5,7 @@ import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
 import { formatDay } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
-import { uploadLinkPage } from "./handing-in.js";
+import { uploadLinkPage } from "./upload-page.js";
 import { currentPathSegments, fetchSharedListing } from "./link.js";
 import { sharedItemPage } from "./looking.js";
 
