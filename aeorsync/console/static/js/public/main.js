@@ -7,7 +7,7 @@ import { formatDay } from "../parts/formatting.js";
 import { displayName } from "../files/names.js";
 import { uploadLinkPage } from "./upload-page.js";
 import { currentPathSegments, fetchSharedListing } from "./link.js";
-import { sharedItemPage } from "./looking.js";
+import { sharedItemPage } from "./download-page.js";
 
 /** Milliseconds before the loading message appears. */
 const LOADING_MESSAGE_DELAY_MS = 500;
