@@ -7,7 +7,7 @@ import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { withBusyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/formatting.js";
-import { restoreWholeSnapshot, restorePath } from "./restoring.js";
+import { restoreWholeSnapshot, restorePath } from "./restore.js";
 
 /** @typedef {import("../api-types.js").Snapshot} Snapshot */
 /** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
