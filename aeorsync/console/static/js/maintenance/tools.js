@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton, showNotice, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatSize, formatCount } from "../parts/formatting.js";
-import { JOBS } from "../upkeep/jobs.js";
+import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */
 export function toolsSection(onStarted) {
