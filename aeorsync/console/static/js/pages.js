@@ -21,7 +21,7 @@ export const PAGES = {
   cluster: { name: t`Cluster`, icon: "cluster", requiresRoot: true, load: () => import("./cluster/page.js") },
   snapshots: { name: t`Snapshots`, icon: "snapshots", requiresRoot: true, load: () => import("./snapshots.js") },
   access: { name: t`Access`, icon: "access", requiresRoot: false, load: () => import("./access/page.js") },
-  upkeep: { name: t`Maintenance`, icon: "upkeep", requiresRoot: true, load: () => import("./upkeep/page.js") },
+  upkeep: { name: t`Maintenance`, icon: "upkeep", requiresRoot: true, load: () => import("./maintenance/page.js") },
 };
 
 /** Returns the pages available to a user. @param {boolean} isRoot */
