@@ -5,7 +5,7 @@ import { h } from "../parts/dom.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { formatDuration } from "../parts/formatting.js";
-import { jobName, describeTaskResult } from "../maintenance/jobs.js";
+import { jobName, describeTaskResult } from "./jobs.js";
 
 /** @typedef {import("../api-types.js").Task} Task */
 
