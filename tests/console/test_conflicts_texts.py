@@ -7,11 +7,11 @@ from playwright.sync_api import Page
 
 LINES = ["Größe; Preis", "Lavendel; 2,90", "Salbei; 3,20", "Minze; 1,10"]
 COMBINE = """async ([base, left, right]) => {
-  const { readText, writeText } = await import("/console/js/conflicts/encodings.js");
-  const { mergedAll } = await import("/console/js/conflicts/merge.js");
-  const read = (bytes) => readText(Uint8Array.from(bytes));
-  const merged = mergedAll([left, right].map(read), read(base));
-  return merged && [...writeText(merged)];
+  const { bytesToText, textToBytes } = await import("/console/js/conflicts/encodings.js");
+  const { mergeAll } = await import("/console/js/conflicts/merge.js");
+  const read = (bytes) => bytesToText(Uint8Array.from(bytes));
+  const merged = mergeAll([left, right].map(read), read(base));
+  return merged && [...textToBytes(merged)];
 }"""
 
 

@@ -115,5 +115,6 @@ def test_undoing_a_restore_keeps_files_that_others_wrote_since(
 
 def test_snapshot_before_a_merge_has_a_readable_name(page: Page) -> None:
     arrive(page, "snapshots")
-    named = "async (name) => (await import('/console/js/parts/formatting.js')).snapshotName(name)"
+    named = """async (name) =>
+        (await import("/console/js/parts/formatting.js")).snapshotDisplayName(name)"""
     assert page.evaluate(named, "auto-pre-join 2026-01-02 03:04:05.678") == "Before a merge"

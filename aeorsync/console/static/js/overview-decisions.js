@@ -1,14 +1,14 @@
 /** Items that need a decision: conflicts, and files deleted while this node was offline. */
+import { describeAbsence, openAbsenceDialog } from "./cluster/absence.js";
+import { authorName, versionNodeName } from "./conflicts/version-names.js";
+import { displayName } from "./files/names.js";
 import { encodePath } from "./parts/api.js";
 import { section } from "./parts/components.js";
 import { h } from "./parts/dom.js";
+import { baseName, formatList, parentPath } from "./parts/formatting.js";
 import { icon } from "./parts/icons.js";
 import { t } from "./parts/translation.js";
 import { formatConflictCount } from "./parts/unresolved-conflicts.js";
-import { parentPath, formatList, baseName } from "./parts/formatting.js";
-import { openAbsenceDialog, describeAbsence } from "./cluster/absence.js";
-import { versionNodeName, authorName } from "./conflicts/version-names.js";
-import { displayName } from "./files/names.js";
 
 const MAX_SHOWN_CONFLICTS = 4;
 

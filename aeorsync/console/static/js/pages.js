@@ -7,7 +7,7 @@
  * @typedef {object} Page
  * @property {string} name
  * @property {import("./parts/icons.js").IconName} icon
- * @property {boolean} requiresRoot whether limited keys may do nothing there
+ * @property {boolean} requiresRoot whether the page is hidden from limited keys
  * @property {() => Promise<PageModule>} load
  */
 import { t } from "./parts/translation.js";

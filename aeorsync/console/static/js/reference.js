@@ -2,9 +2,9 @@
  * Renders the node's OpenAPI document on `api.html`. Neither requires a key.
  *
  * @typedef {import("./parts/dom.js").Child} Child
- * @typedef {Record<string, any>} Json a part of the document
+ * @typedef {Record<string, any>} Json a part of the OpenAPI document
  */
-import { requireElement, h } from "./parts/dom.js";
+import { h, requireElement } from "./parts/dom.js";
 import { t } from "./parts/translation.js";
 
 const OPENAPI_URL = "/openapi.json";

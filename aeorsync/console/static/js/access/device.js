@@ -1,10 +1,10 @@
 /** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
+import { folderPicker } from "../files/folder-picker.js";
 import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { folderPicker } from "../files/folder-picker.js";
-import { pollInvitation, invitationInstructions, createInvitation, waitingIndicator } from "../parts/invitation.js";
-import { withBusyButton, showNotice } from "../parts/notices.js";
+import { createInvitation, invitationInstructions, pollInvitation, waitingIndicator } from "../parts/invitation.js";
+import { showNotice, withBusyButton } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";

@@ -1,13 +1,13 @@
 /** Dialogs for creating and editing API keys. */
-import { requestJson, getJson } from "../parts/api.js";
+import { getJson, requestJson } from "../parts/api.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
+import { formatDate } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
-import { ruleBuilder, ruleEditor } from "./rule-builder.js";
 import { showNewKey } from "./new-key.js";
+import { ruleBuilder, ruleEditor } from "./rule-builder.js";
 
 /** @typedef {import("../api-types.js").ApiKey} ApiKey */
 
@@ -45,7 +45,7 @@ export const usernameInput = () =>
     autocomplete: "off",
   });
 
-/** @param {() => unknown} onCreated @param {string} [userId] for whom, if that is known */
+/** @param {() => unknown} onCreated @param {string} [userId] the user to preselect as the key's owner */
 export async function openNewKeyDialog(onCreated, userId) {
   /** @type {{items: {user_id: string, username: string}[]}} */
   const { items: users } = await getJson("/auth/keys/users");

@@ -1,14 +1,14 @@
 /** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
-import { requestJson, encodePath } from "../parts/api.js";
+import { encodePath, requestJson } from "../parts/api.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { baseName, formatDate, shellQuote } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, baseName, shellQuote } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
-import { rulesToGrants, describeRules } from "./rules.js";
+import { describeRules, rulesToGrants } from "./rules.js";
 import { visibleFilesBrowser } from "./visible-files.js";
 
 /** @typedef {import("../api-types.js").Rule} Rule @typedef {import("../parts/dom.js").Child} Child */

@@ -1,16 +1,16 @@
 /** Shows the files visible to a key, by querying the node with that key. */
 import { fileUrl, requestJson } from "../parts/api.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { baseName, formatCount, parentPath } from "../parts/formatting.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { parentPath, baseName, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry */
 
 const MAX_ENTRIES = 100;
 
-/** @param {Record<string, string>} headers that identify the key @param {string} permissionsText what it may do, in words @returns {Promise<HTMLElement>} */
+/** @param {Record<string, string>} headers the request headers that authenticate the key @param {string} permissionsText a description of the key's permissions @returns {Promise<HTMLElement>} */
 export async function visibleFilesBrowser(headers, permissionsText) {
   const container = h("div", { class: "picker sight" });
   const open = async (/** @type {string} */ folder) => {

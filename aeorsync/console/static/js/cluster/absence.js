@@ -2,10 +2,10 @@
 import { requestJson } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
+import { formatCount, formatDate } from "../parts/formatting.js";
 import { PEERS_CHANGED_EVENT } from "../parts/nodes.js";
-import { withBusyButton, showNotice } from "../parts/notices.js";
+import { showNotice, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Absence} Absence */
 

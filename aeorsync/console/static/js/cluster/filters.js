@@ -1,6 +1,6 @@
 /** Converts sync filters between user input, the node's glob patterns and descriptions. */
-import { t } from "../parts/translation.js";
 import { formatDate, formatList } from "../parts/formatting.js";
+import { t } from "../parts/translation.js";
 
 export const EVERYTHING_LABEL = t`Everything`;
 
@@ -11,7 +11,7 @@ const MAX_PATTERNS = 100;
  * Parses one line: "Photos" is a top-level folder, and "*.tmp" matches files anywhere.
  *
  * @param {string} line
- * @returns {string} a pattern for the node
+ * @returns {string} the glob pattern to send to the node
  */
 export function lineToGlob(line) {
   const text = line.trim().replace(/(?<=[^/])\/+$/, "");

@@ -1,16 +1,16 @@
 /** Actions on a peer: sync, compare, stop, disconnect and remove. */
 import { requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
+import { formatCount } from "../parts/formatting.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Peer} Peer @typedef {import("../api-types.js").Member} Member */
 
 const notifyPeersChanged = () => dispatchEvent(new Event(PEERS_CHANGED_EVENT));
 
-/** @param {"pull" | "push"} direction @param {Peer} [peer] all of them without */
+/** @param {"pull" | "push"} direction @param {Peer} [peer] all peers if omitted */
 export async function triggerSync(direction, peer) {
   /** @type {{results: {ok: boolean, error?: string, operations_applied?: number}[], skipped: unknown[]}} */
   const { results, skipped } = await requestJson(

@@ -1,12 +1,12 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
 import { section, statusBadge, table } from "../parts/components.js";
-import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
+import { h, repeatWhileVisible, replaceContent } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
+import { formatCount, formatDuration, formatList, formatSize } from "../parts/formatting.js";
 import { capitalize, nodeName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Placement} Placement @typedef {import("../api-types.js").NodePlacementStatus} NodePlacementStatus */
 

@@ -1,10 +1,10 @@
 /** Cluster-wide folder policies and node roles. */
-import { requestJson, getJson } from "../parts/api.js";
+import { getJson, requestJson } from "../parts/api.js";
 import { section, table } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon } from "../parts/icons.js";
 import { subscribeToEvents } from "../parts/events.js";
+import { icon } from "../parts/icons.js";
 import { menuButton } from "../parts/menus.js";
 import { PEERS_CHANGED_EVENT, peerName } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
@@ -155,7 +155,7 @@ export function policiesSection(signal) {
   };
 }
 
-/** @param {string} path as the node writes it */
+/** @param {string} path the policy's path as the node reports it */
 const policyFolder = (path) => path.replace(/\/\*\*$/, "") || "/";
 
 /** @param {[string, string][]} options @param {string | null} value */
@@ -172,9 +172,8 @@ const describeStorage = ({ copies, zones }) => {
  *
  * @param {string} name
  * @param {[string, string][]} options
- * @param {[string, string]} texts what they are called, and what is said if none is chosen
- * what one of them is called
- * @param {Map<string, string>} labels what to call each of them
+ * @param {[string, string]} texts the label of the checkbox group, and the error shown if nothing is selected
+ * @param {Map<string, string>} labels the label of each value
  * @param {string[] | null} [initialValues]
  */
 function multiSelectField(name, options, [groupLabel, emptyError], labels, initialValues) {

@@ -1,8 +1,8 @@
 /** Shows the progress of a running sync. */
 import { progressBar } from "../parts/components.js";
 import { h } from "../parts/dom.js";
+import { baseName, formatCount, formatDuration, formatNumber, formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatDuration, baseName, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").SyncProgress} SyncProgress */
 

@@ -1,6 +1,6 @@
 /** Finds a common subsequence of two lists, such as lines of two texts or words of two lines. */
 
-/** @typedef {[number, number]} IndexPair places of the same thing in both lists */
+/** @typedef {[number, number]} IndexPair the indexes of the same item in both lists */
 
 const MAX_EDIT_DISTANCE = 1000;
 
@@ -51,7 +51,7 @@ function findUniqueAnchors(a, b) {
     const y = inB.get(item);
     return x < 0 || y === undefined || y < 0 ? [] : [{ x, y, before: /** @type {any} */ (null) }];
   });
-  /** @type {typeof pairs} the last of the longest rows so far, by length */
+  /** @type {typeof pairs} the last pair of the longest increasing subsequence of each length */
   const rows = [];
   for (const pair of pairs) {
     let [low, high] = [0, rows.length];
@@ -100,7 +100,7 @@ function myersDiff(a, b) {
   return [];
 }
 
-/** @param {Int32Array[]} trail how far each diagonal got, by steps @param {number} x @param {number} y @returns {IndexPair[]} */
+/** @param {Int32Array[]} trail the furthest position on each diagonal, for each edit distance @param {number} x @param {number} y @returns {IndexPair[]} */
 function backtrackMatches(trail, x, y) {
   /** @type {IndexPair[]} */
   const found = [];

@@ -3,13 +3,13 @@
  * saved on Windows can be compared with any other and still be written back unchanged.
  *
  * @typedef {"ascii" | "utf-8" | "utf-16le" | "utf-16be" | "8-bit"} Charset
- *   `ascii` is also all the others but UTF-16; of `8-bit` nobody knows which letters are meant
+ *   `ascii` is compatible with all other charsets except UTF-16. `8-bit` is an unknown legacy encoding.
  * @typedef {object} DecodedText
- * @property {string[]} lines without the line end, unless it is another than most lines have
+ * @property {string[]} lines without line endings, unless a line's ending differs from the most common one
  * @property {Charset} charset
- * @property {boolean} hasBom whether a byte-order mark comes first
- * @property {string} end how lines end
- * @property {boolean} hasFinalNewline whether the last line ends, too
+ * @property {boolean} hasBom whether the text starts with a byte-order mark
+ * @property {string} end the most common line ending
+ * @property {boolean} hasFinalNewline whether the last line has a line ending
  */
 
 const BYTE_ORDER_MARKS = /** @type {[Charset, number[]][]} */ ([
@@ -32,7 +32,7 @@ export function bytesToText(bytes) {
   const charset = mark?.[0] ?? detectCharset(body);
   const content = decodeStrictly(body, charset);
   if (content === null || content.includes("\0")) return null;
-  const text = { ...splitLines(content), charset, isMarked: !!mark };
+  const text = { ...splitLines(content), charset, hasBom: !!mark };
   const roundTrip = textToBytes(text);
   return roundTrip.length === bytes.length && roundTrip.every((byte, at) => byte === bytes[at]) ? text : null;
 }

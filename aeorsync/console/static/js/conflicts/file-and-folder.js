@@ -1,10 +1,10 @@
 /** A conflict between a file and a folder with the same name. Renaming the file keeps both. */
-import { fileUrl, encodePath, getJson } from "../parts/api.js";
+import { encodePath, fileUrl, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
+import { baseName, formatCount, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { baseName, formatSize, formatCount } from "../parts/formatting.js";
 import { keepBoth } from "./resolve.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict */

@@ -1,8 +1,8 @@
 /** Compares two images side by side, or overlaid with a slider. */
 import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
-import { t } from "../parts/translation.js";
 import { baseName } from "../parts/formatting.js";
+import { t } from "../parts/translation.js";
 import { capitalizeVersionName } from "./version-names.js";
 
 /** @typedef {{name: string, version: import("../api-types.js").Version}} Side */

@@ -1,14 +1,14 @@
 /** The conflict list: folder filter, bulk actions and recently resolved conflicts. */
+import { displayName } from "../files/names.js";
 import { relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { baseName, formatList, formatNumber, parentPath } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, parentPath, formatList as listed, baseName } from "../parts/formatting.js";
-import { displayName } from "../files/names.js";
-import { versionNodeName, authorName } from "./version-names.js";
 import { recentResolutions, resolveMany, undoResolution } from "./resolve.js";
+import { authorName, versionNodeName } from "./version-names.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
 
@@ -20,9 +20,9 @@ let savedScrollTop = 0;
 const authorOrNodeName = (/** @type {Version} */ version) => authorName(version) ?? versionNodeName(version);
 
 /**
- * @param {string} folder whose conflicts are shown; "" for all
+ * @param {string} folder the folder whose conflicts are shown, or "" for all folders
  * @param {(path: string, folder?: string) => string} link @param {() => unknown} onChanged
- * @param {(path: string) => boolean} isPrivate these cannot be chosen
+ * @param {(path: string) => boolean} isPrivate conflicts in private folders cannot be selected
  */
 export function conflictList(folder, link, onChanged, isPrivate) {
   /** @type {Conflict[]} */
@@ -74,7 +74,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
         ...people.slice(0, MAX_AUTHOR_OPTIONS).map((name) => ({
           label: t`Keep the versions from ${name}`,
           icon: /** @type {const} */ ("access"),
-          go: resolveWith(({ versions }) => versions.find((version) => authorOrNodeName(version) === name) ?? versions[0]),
+          action: resolveWith(({ versions }) => versions.find((version) => authorOrNodeName(version) === name) ?? versions[0]),
         })),
       ],
       resolve,
@@ -146,7 +146,7 @@ function countConflictsByFolder(items, selected) {
   return [...sizes].filter(isListed).sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
-/** @param {Conflict} item @param {boolean} isShown @param {boolean} isSelected @param {(path: string) => string} link @param {((path: string, isChosen: boolean) => void) | null} choose */
+/** @param {Conflict} item @param {boolean} isShown @param {boolean} isSelected @param {(path: string) => string} link @param {((path: string, isSelected: boolean) => void) | null} choose */
 function conflictRow({ path, versions, created_at: at }, isShown, isSelected, link, choose) {
   const box = h("input", {
     type: "checkbox",
@@ -166,7 +166,7 @@ function conflictRow({ path, versions, created_at: at }, isShown, isSelected, li
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
       h("strong", { class: "clip" }, displayName(baseName(path))),
       h("small", { class: "clip" }, displayName(parentPath(path))),
-      h("small", { class: "clip" }, relativeTime(at), " · ", listed(people)),
+      h("small", { class: "clip" }, relativeTime(at), " · ", formatList(people)),
     ),
     icon("next"),
   );

@@ -3,12 +3,13 @@
  *
  * @typedef {import("./encodings.js").DecodedText} DecodedText
  * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Hunk
- *   `left` and `right`: only that side changed it; `both`: both changed it in the same way; `clash`: in two ways
- * @typedef {"left" | "right" | "two"} HunkChoice what stays of a clash
+ *   `left` and `right`: only that side changed the lines. `both`: both sides made the same change. `clash`: the
+ *   sides made different changes.
+ * @typedef {"left" | "right" | "two"} HunkChoice the side to keep in a `clash` hunk, where "two" keeps both
  */
 import { commonSubsequence } from "./diff.js";
 
-/** @param {DecodedText} left @param {DecodedText} right @param {DecodedText | null} base null where nobody has it any more @returns {Hunk[]} */
+/** @param {DecodedText} left @param {DecodedText} right @param {DecodedText | null} base null if the common ancestor is no longer stored @returns {Hunk[]} */
 export function computeHunks(left, right, base) {
   const parts = base ? threeWayHunks(left.lines, right.lines, base.lines) : twoWayHunks(left.lines, right.lines);
   return parts.flatMap((part) => (part.kind === "clash" ? trimCommonLines(part) : part));
@@ -22,13 +23,13 @@ export function applyMerge(parts, picks, left, right, base) {
     if (pick === "two") return [...part.left, ...part.right];
     return pick === "right" ? part.right : part.left;
   });
-  const [a, b] = [left, right].map(({ charset, hasBom }) => ({ charset, isMarked: hasBom }));
+  const [a, b] = [left, right].map(({ charset, hasBom }) => ({ charset, hasBom }));
   const isPlain = (/** @type {typeof a} */ form) => form.charset === "ascii";
   const form = isPlain(a)
     ? b
     : isPlain(b)
       ? a
-      : preferChanged(a, b, base && { charset: base.charset, isMarked: base.hasBom });
+      : preferChanged(a, b, base && { charset: base.charset, hasBom: base.hasBom });
   return {
     ...form,
     lines,
@@ -71,7 +72,7 @@ function preferChanged(left, right, base) {
   return base !== null && JSON.stringify(left) === JSON.stringify(base) ? right : left;
 }
 
-/** @typedef {{side: "left" | "right", from: number, to: number, lines: string[]}} Change lines of the base, and what they became */
+/** @typedef {{side: "left" | "right", from: number, to: number, lines: string[]}} Change a range of base lines and its replacement */
 
 /** @param {string[]} left @param {string[]} right @param {string[]} base @returns {Hunk[]} */
 function threeWayHunks(left, right, base) {

@@ -1,15 +1,15 @@
 /** Shows metadata for versions that cannot be previewed. */
+import { previewFile } from "../files/preview.js";
 import { h } from "../parts/dom.js";
+import { baseName, formatSize } from "../parts/formatting.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { baseName, formatSize } from "../parts/formatting.js";
-import { previewFile } from "../files/preview.js";
 
 /** @typedef {import("../api-types.js").Version} Version @typedef {{name: string, version: Version}} Side */
 
 const PREVIEWABLE_TYPES = /^(image|audio|video)\/|pdf/;
 
-/** @param {string} path @param {Side[]} sides the two that are compared @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
+/** @param {string} path @param {Side[]} sides the two compared versions @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
 export async function compareMetadata(path, sides, signal) {
   const hasPreview = sides.some(({ version }) => PREVIEWABLE_TYPES.test(version.content_type ?? "") && version.href);
   const summary = describeDifference(sides.map(({ version }) => version));

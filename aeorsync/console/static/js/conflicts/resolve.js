@@ -1,15 +1,15 @@
 /** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { runForEach } from "../files/bulk.js";
-import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
+import { displayName } from "../files/names.js";
+import { ApiError, encodePath, fileUrl, requestJson, sendRequest } from "../parts/api.js";
+import { baseName, formatCount, formatList } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { readSessionValue, writeSessionValue } from "../parts/undo.js";
-import { formatList, baseName, formatCount } from "../parts/formatting.js";
-import { displayName } from "../files/names.js";
-import { startsWithProperName, distinctVersionNames, versionNodeName } from "./version-names.js";
+import { distinctVersionNames, startsWithProperName, versionNodeName } from "./version-names.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
-/** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution paths, and the version that resolved each */
+/** @typedef {{text: string, at: number, versions: Record<string, string>}} Resolution `versions` maps each path to the version that resolved its conflict */
 
 /** Resolutions made in this window, newest first. @type {Resolution[]} */
 export const recentResolutions = readSessionValue("decisions") ?? [];

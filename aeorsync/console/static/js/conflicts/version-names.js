@@ -1,7 +1,7 @@
 /** Names versions by author if that distinguishes them, otherwise by node or time. */
+import { formatDate } from "../parts/formatting.js";
 import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
-import { formatDate } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Version} Version */
 
@@ -32,7 +32,7 @@ export const versionTime = (version) => (version.deleted ? version.updated_at : 
 /** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
 export const capitalizeVersionName = (name) => (startsWithProperName(name) ? name : capitalize(name));
 
-/** @param {Version[]} versions @returns {string[]} a name for each */
+/** @param {Version[]} versions @returns {string[]} one name for each version */
 export function distinctVersionNames(versions) {
   // "root" does not identify a person, since anyone may hold the root key.
   const person = (/** @type {Version} */ version) => (authorName(version) === "root" ? null : authorName(version));

@@ -1,33 +1,33 @@
 /** Shows a folder or search results, and handles selection and actions. */
-import { emptyState } from "../parts/components.js";
-import { h, replaceContent, repeatWhileVisible } from "../parts/dom.js";
-import { subscribeToEvents } from "../parts/events.js";
-import { withBusyButton, showError } from "../parts/notices.js";
-import { t } from "../parts/translation.js";
-import { parentPath, baseName } from "../parts/formatting.js";
 import { fileHistoryLink, timelineLink } from "../history/links.js";
+import { emptyState } from "../parts/components.js";
+import { h, repeatWhileVisible, replaceContent } from "../parts/dom.js";
+import { subscribeToEvents } from "../parts/events.js";
+import { baseName, parentPath } from "../parts/formatting.js";
+import { showError, withBusyButton } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
-import { copyConsoleLink, downloadEntries, hasPermission, openMoveDialog, deleteEntries, openRenameDialog, restoreFromSnapshot } from "./actions.js";
-import { FileSelection } from "./selection.js";
+import { copyConsoleLink, deleteEntries, downloadEntries, hasPermission, openMoveDialog, openRenameDialog, restoreFromSnapshot } from "./actions.js";
 import { startRowDrag } from "./drag-and-drop.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { openShareDialog } from "./public-links.js";
-import { fileRow, columnHeaders } from "./row.js";
-import { virtualList } from "./virtual-list.js";
+import { columnHeaders, fileRow } from "./row.js";
+import { FileSelection } from "./selection.js";
 import { isViewableImage } from "./thumbnails.js";
-import { bulkMenuItems, breadcrumbs, renderToolbar } from "./toolbar.js";
+import { breadcrumbs, bulkMenuItems, renderToolbar } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
 import { openImageViewer } from "./viewer.js";
+import { virtualList } from "./virtual-list.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../parts/menus.js").MenuItem} MenuItem */
 /**
  * @typedef {object} BrowserLocation
  * @property {string} path
  * @property {string | null} snapshot
- * @property {string} searchQuery what is looked for
- * @property {string | null} shown the file beside the list
+ * @property {string} searchQuery empty when browsing a folder
+ * @property {string | null} shown the path of the file in the details panel
  * @property {(to: string, more?: Record<string, string | null>) => string} link
  */
 

@@ -1,8 +1,8 @@
 /** Runs an operation on many items and reports any that were not processed. */
-import { ApiError, requestJson, asSentence } from "../parts/api.js";
+import { ApiError, asSentence, requestJson } from "../parts/api.js";
+import { formatNumber } from "../parts/formatting.js";
 import { showError, showProgressNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber } from "../parts/formatting.js";
 
 /** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
 const DEFAULT_CONCURRENCY = 4;
@@ -45,8 +45,8 @@ export async function applyBatchedChange(change) {
  *
  * @template T
  * @param {T[]} items @param {(item: T) => Promise<unknown>} work
- * @param {number} [concurrency] `BATCH` for work that is a `change`
- * @returns {Promise<T[]>} what was done
+ * @param {number} [concurrency] pass `MAX_BATCH_CHANGES` if `work` calls `applyBatchedChange`
+ * @returns {Promise<T[]>} the items that were processed successfully
  */
 export async function runForEach(items, work, concurrency = DEFAULT_CONCURRENCY) {
   if (items.length === 1) return (await work(items[0]), items);

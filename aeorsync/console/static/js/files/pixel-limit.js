@@ -1,4 +1,4 @@
-/** Keeps pictures with very many pixels from being decoded unasked. A browser decodes an image only when it is drawn. */
+/** Prevents very large images from being decoded without confirmation. A browser decodes an image only when it is drawn. */
 import { h } from "../parts/dom.js";
 import { t } from "../parts/translation.js";
 
@@ -7,8 +7,8 @@ export const MAX_PIXELS = 65_000_000;
 const POLL_MS = 50;
 
 /**
- * The number of pixels of an image that is not in the page. No event says that its header has arrived, so this polls:
- * a large photo is then shown while it loads.
+ * Counts the pixels of an image that is not in the page. No event fires when the image header arrives, so this
+ * function polls. A large photo can then be shown while it loads.
  *
  * @param {HTMLImageElement} image @returns {Promise<number>} 0 if the browser cannot read it
  */
@@ -23,7 +23,7 @@ export async function countPixels(image) {
 }
 
 /**
- * A placeholder that is replaced by the image once its size is known; above the limit, only if the user asks for it.
+ * Returns a placeholder that the image replaces once its size is known. An image above the limit needs confirmation.
  *
  * @param {HTMLImageElement} image @param {HTMLElement} [shown] the element to show, if the image is inside one
  */

@@ -1,11 +1,11 @@
 /** Prints all rows of a list, not only the visible ones. */
 import { table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
+import { formatAbsoluteTime, formatNumber, formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatAbsoluteTime, formatSize } from "../parts/formatting.js";
 import { displayName } from "./names.js";
 
-/** @param {HTMLElement} container where the list is @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
+/** @param {HTMLElement} container the element that contains the list @param {import("./listing.js").Listing} listing @param {AbortSignal} signal */
 export function enableFullListPrinting(container, listing, signal) {
   const paper = h("div", { class: "paper" });
   const fill = () => {

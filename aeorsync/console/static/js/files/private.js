@@ -3,19 +3,19 @@
  * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
  * served by the node, which must not learn the passphrase.
  */
-import { ApiError, fileUrl, encodePath, getJson, sendRequest } from "../parts/api.js";
+import { ApiError, encodePath, fileUrl, getJson, sendRequest } from "../parts/api.js";
 import { emptyState } from "../parts/components.js";
 import { copyableText } from "../parts/dialogs.js";
+import { baseName, formatCount, formatList, formatSize, shellQuote } from "../parts/formatting.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatList, baseName, shellQuote, formatSize, formatCount } from "../parts/formatting.js";
 
 const PAGE_SIZE = 10_000;
 
 /** @param {{content_type?: string | null}} entry */
 export const isPrivateMarker = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
 
-/** @param {string} root the path of the sign */
+/** @param {string} root the path of the marker file */
 export const privateStorePath = (root) => `${root}.private`;
 
 /** Returns the path of the file that identifies a store. @param {string} root */
@@ -62,7 +62,7 @@ export const privateFolderError = (root) => new Error(t`${root} is private and c
  * Adds the missing marker file or store of each private folder, marker files first. Rejects entries inside a store.
  *
  * @template {{path: string, name: string, entry_type: number, content_type?: string}} T
- * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
+ * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} groups of entries that must be handled together
  */
 export async function groupMarkersWithStores(entries, snapshot) {
   const contentPath = (/** @type {T} */ entry) => (isPrivateMarker(entry) ? privateStorePath(entry.path) : entry.path);

@@ -1,13 +1,13 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
-import { requestJson, getJson } from "../parts/api.js";
+import { getJson, requestJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { confirmDialog, copyableText, formField, openFormDialog, openDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyableText, formField, openDialog, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { formatCount, formatDay, formatRelativeTime, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
-import { withBusyButton, showNotice } from "../parts/notices.js";
+import { showNotice, withBusyButton } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
-import { formatDay, formatSize, formatCount, formatRelativeTime } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../api-types.js").ApiKey} ApiKey @typedef {import("../api-types.js").PublicLink} PublicLink */
@@ -165,7 +165,7 @@ export function describeLinkUsage(key, link) {
     .join(", ");
 }
 
-/** @param {ApiKey} key @returns {Promise<boolean>} whether somebody wanted it */
+/** @param {ApiKey} key @returns {Promise<boolean>} whether the user confirmed */
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working on all nodes. This cannot be undone.`;
   if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, confirmLabel: t`Revoke`, danger: true }))) return false;

@@ -25,7 +25,7 @@ export async function fetchFileStart(url, signal) {
   return new Uint8Array(await response.arrayBuffer());
 }
 
-/** @param {Uint8Array} bytes @returns {{text: string, isGuess: boolean}} `isGuess`: another code page may be right */
+/** @param {Uint8Array} bytes @returns {{text: string, isGuess: boolean}} `isGuess` means that another code page may be correct */
 export function detectAndDecode(bytes) {
   const [first, second] = bytes;
   if (first === 0xff && second === 0xfe) return { text: decodeAs(bytes, "utf-16le"), isGuess: false };

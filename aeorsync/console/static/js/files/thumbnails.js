@@ -42,7 +42,7 @@ export function showThumbnail(container, entry, snapshot) {
   timer = setTimeout(processQueue, LOAD_DELAY_MS);
 }
 
-/** @param {HTMLElement} container @param {Entry} entry @returns {boolean} whether nothing more is to come */
+/** @param {HTMLElement} container @param {Entry} entry @returns {boolean} whether the cache has a result, even an empty one */
 function showCachedThumbnail(container, { content_hash: hash = "" }) {
   const src = thumbnailUrls.get(hash);
   if (src) container.replaceChildren(h("img", { src, alt: "", draggable: "false" }));
@@ -68,7 +68,7 @@ async function loadThumbnail(hash, { path, etag }, snapshot) {
   let bytes = await queryThumbnailCache((store) => store.get(hash));
   if (!bytes) {
     const response = await sendRequest("GET", fileUrl(path, { snapshot }));
-    if (!response.headers.get("ETag")?.includes(etag)) throw new Error("another picture by now");
+    if (!response.headers.get("ETag")?.includes(etag)) throw new Error("the image has changed");
     bytes = await createThumbnail(await response.blob()).catch(() => new ArrayBuffer(0));
     if ((await queryThumbnailCache((store) => store.count())) >= CACHE_LIMITS.stored) await queryThumbnailCache((store) => store.clear());
     await queryThumbnailCache((store) => store.put(bytes, hash));

@@ -1,7 +1,7 @@
 /** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
 import { fileUrl } from "../parts/api.js";
 import { openDialog } from "../parts/dialogs.js";
-import { requireElement, h } from "../parts/dom.js";
+import { h, requireElement } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";

@@ -2,10 +2,10 @@
 import { encodePath } from "../parts/api.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { shellQuote } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
-import { shellQuote } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */

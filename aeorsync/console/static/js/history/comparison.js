@@ -1,13 +1,13 @@
 /** Compares a previous version with the current file. */
-import { compareMetadata } from "../conflicts/metadata.js";
-import { compareImages } from "../conflicts/images.js";
 import { fetchVersionText } from "../conflicts/fetch-text.js";
+import { compareImages } from "../conflicts/images.js";
+import { compareMetadata } from "../conflicts/metadata.js";
 import { textComparison } from "../conflicts/text-comparison.js";
 import { previewFile } from "../files/preview.js";
 import { fileUrl, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
+import { baseName, formatDate } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
-import { formatDate, baseName } from "../parts/formatting.js";
 
 /** @typedef {import("./versions.js").FileVersion} FileVersion @typedef {import("../api-types.js").Version} Version */
 
@@ -16,7 +16,7 @@ export const versionContentUrl = (path, { version, end }) => fileUrl(path, end =
 
 /**
  * @param {string} path @param {FileVersion} old
- * @param {FileVersion | null} now null where there is nothing to compare it with
+ * @param {FileVersion | null} now the current version, or null to show a preview without a comparison
  * @param {AbortSignal} signal @returns {Promise<HTMLElement[]>}
  */
 export async function compareWithCurrent(path, old, now, signal) {

@@ -1,17 +1,17 @@
 /** A file's version history, comparing the selected version with the current one. */
+import { displayName } from "../files/names.js";
 import { ApiError, encodePath } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
+import { baseName, formatCount, formatDate, formatList, formatSize, formatTimeInSentence, parentPath } from "../parts/formatting.js";
+import { icon } from "../parts/icons.js";
 import { capitalize } from "../parts/nodes.js";
-import { withBusyButton, showError } from "../parts/notices.js";
+import { showError, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
-import { displayName } from "../files/names.js";
 import { compareWithCurrent, versionContentUrl } from "./comparison.js";
-import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { fileHistoryLink } from "./links.js";
+import { canRestoreVersion, restoreVersion } from "./restore-version.js";
 import { fetchFileHistory } from "./versions.js";
 
 /** @typedef {import("./versions.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
@@ -19,7 +19,7 @@ import { fetchFileHistory } from "./versions.js";
 /** The scroll position, restored when another version is opened. @type {{path: string, top: number}} */
 let savedScroll = { path: "", top: 0 };
 
-/** @param {HTMLElement} main @param {string} path @param {string | null} selected id of a version @param {AbortSignal} signal */
+/** @param {HTMLElement} main @param {string} path @param {string | null} selected the id of the selected version @param {AbortSignal} signal */
 export async function showFileHistory(main, path, selected, signal) {
   const draw = async () => {
     const fileHistory = await fetchFileHistory(path, signal).catch((error) => {
@@ -114,7 +114,7 @@ function versionRow(path, fileVersion, older, isShown) {
   );
 }
 
-/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} now what it is compared with @param {AbortSignal} signal */
+/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} now the version to compare with @param {AbortSignal} signal */
 async function comparisonView(path, shown, now, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
   const contents = await compareWithCurrent(path, shown, now, signal).catch((error) => {

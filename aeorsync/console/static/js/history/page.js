@@ -1,9 +1,9 @@
 /** The History page: find lost files by name, or restore a folder to a point in time. */
+import { t } from "../parts/translation.js";
 import { showFileHistory } from "./file.js";
 import { showPointInTime } from "./point-in-time.js";
 import { showLostFileSearch } from "./search.js";
 import { showTimeline } from "./timeline.js";
-import { t } from "../parts/translation.js";
 
 export const title = t`History`;
 

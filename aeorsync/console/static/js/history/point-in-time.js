@@ -2,16 +2,16 @@
 import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
-import { requestJson, encodePath } from "../parts/api.js";
+import { encodePath, requestJson } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/components.js";
 import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
-import { withBusyButton, showNotice, showError } from "../parts/notices.js";
+import { baseName, formatCount, formatList, formatNumber, formatSize, formatTimeInSentence, parentPath } from "../parts/formatting.js";
+import { icon } from "../parts/icons.js";
+import { showError, showNotice, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { formatNumber, parentPath, formatList, baseName, formatSize, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 
@@ -29,7 +29,7 @@ const postRestore = (path, json) =>
     Promise.reject(currentSession().is_root || json.dry_run ? error : explainForbiddenWrite(error)),
   );
 
-/** @param {HTMLElement} main @param {string} path @param {number} requestedTime 0 for yesterday @param {AbortSignal} signal */
+/** @param {HTMLElement} main @param {string} path @param {number} requestedTime a timestamp, or 0 for yesterday @param {AbortSignal} signal */
 export async function showPointInTime(main, path, requestedTime, signal) {
   const at = requestedTime || Date.now() - DAY_MS;
   const name = path === "/" ? t`All files` : displayName(baseName(path));
@@ -126,7 +126,7 @@ async function restoreToTime(path, at) {
   else showNotice(text + describeSkippedPrivateFolders(skippedPrivate));
 }
 
-/** @param {string} path @param {number} before the moment before it was brought back */
+/** @param {string} path @param {number} before the timestamp just before the restore */
 export async function undoRestoreToTime(path, before) {
   // Do not silently revert changes that others have made since.
   const since = await postRestore(path, { at: before + 1, dry_run: true });

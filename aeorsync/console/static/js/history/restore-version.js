@@ -1,10 +1,10 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { explainForbiddenWrite } from "../files/actions.js";
-import { ApiError, fileUrl, requestJson, encodePath, sendRequest } from "../parts/api.js";
+import { ApiError, encodePath, fileUrl, requestJson, sendRequest } from "../parts/api.js";
+import { baseName, formatTimeInSentence } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { baseName, formatTimeInSentence } from "../parts/formatting.js";
 import { currentSession } from "../session.js";
 import { fetchFileHistory } from "./versions.js";
 
@@ -12,9 +12,9 @@ import { fetchFileHistory } from "./versions.js";
 /**
  * @typedef {object} UndoableChange
  * @property {string} path
- * @property {string} version what was written
- * @property {{version: string} | {snapshot: string} | null} before what it replaced; null where nothing was
- * @property {boolean} hasResolved whether it replaced several versions in conflict
+ * @property {string} version the version that the change wrote
+ * @property {{version: string} | {snapshot: string} | null} before the replaced version, or null if the path did not exist
+ * @property {boolean} hasResolved whether the change replaced several conflicting versions
  */
 
 /** @param {string} path @param {{version: string} | {snapshot: string}} json */

@@ -6,14 +6,14 @@ import { getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime, section } from "../parts/components.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
-import { withBusyButton, showError } from "../parts/notices.js";
+import { baseName, formatCount, formatDate, formatSize, parentPath } from "../parts/formatting.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
+import { showError, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, baseName, formatSize, formatCount } from "../parts/formatting.js";
-import { restoreVersion, canRestoreVersion } from "./restore-version.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
+import { canRestoreVersion, restoreVersion } from "./restore-version.js";
 import { fetchFileHistory } from "./versions.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("./versions.js").FileVersion} FileVersion */
@@ -93,7 +93,7 @@ function chooseFolder() {
   });
 }
 
-/** @param {DeletedEntry | Entry} entry @param {number} day when it began; NaN for any @param {AbortSignal} signal */
+/** @param {DeletedEntry | Entry} entry @param {number} day the timestamp at which the day starts, or NaN for any day @param {AbortSignal} signal */
 async function resultRow(entry, day, signal) {
   const { path, entry_type: type } = entry;
   const end = "deleted_at" in entry ? entry.deleted_at : Infinity;

@@ -4,11 +4,11 @@ import { displayName } from "../files/names.js";
 import { ApiError, encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
-import { withBusyButton, showError } from "../parts/notices.js";
+import { baseName, formatAbsoluteTime, formatList, formatNumber } from "../parts/formatting.js";
+import { icon } from "../parts/icons.js";
+import { showError, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatAbsoluteTime, formatList, baseName } from "../parts/formatting.js";
 import { pointInTimeLink } from "./links.js";
 
 /**

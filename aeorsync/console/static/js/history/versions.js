@@ -1,24 +1,24 @@
 /** Lists a file's current version and all restorable versions. */
 import { authorName } from "../conflicts/version-names.js";
 import { encodePath, getJson } from "../parts/api.js";
-import { t } from "../parts/translation.js";
 import { snapshotDisplayName } from "../parts/formatting.js";
+import { t } from "../parts/translation.js";
 
 /**
  * @typedef {object} FileVersion a version of a file
- * @property {string} version its id
+ * @property {string} version the version id
  * @property {"file" | "symlink"} kind
  * @property {number} size
- * @property {string} hash of its content
- * @property {number} writtenAt when
- * @property {number} until when it ceased to be seen, as far as anybody knows; Infinity for the present one
- * @property {"now" | "replaced" | "deleted" | "given up" | "in conflict" | "unknown"} end what became of it; of some
- *   only a snapshot tells
- * @property {string} author who wrote it, or who deleted it; "" where nobody knows
- * @property {string[]} snapshots those that have it
+ * @property {string} hash the content hash
+ * @property {number} writtenAt
+ * @property {number} until when it stopped being the current version, as far as is known, or Infinity for the current version
+ * @property {"now" | "replaced" | "deleted" | "given up" | "in conflict" | "unknown"} end how the version ended, which is
+ *   "unknown" for a version that exists only in a snapshot
+ * @property {string} author who wrote or deleted the version, or "" if unknown
+ * @property {string[]} snapshots names of the snapshots that contain the version
  *
- * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isTruncated: boolean, isInConflict: boolean}} FileHistory `now`: null after a deletion;
- *   `olds`: the latest first
+ * @typedef {{current: FileVersion | null, previousVersions: FileVersion[], isTruncated: boolean, isInConflict: boolean}} FileHistory
+ *   `current` is null after a deletion. `previousVersions` is sorted newest first.
  * @typedef {import("../api-types.js").HistoryEntry} HistoryEntry @typedef {import("../api-types.js").RetainedVersion} RetainedVersion
  */
 

@@ -2,9 +2,9 @@
 import { displayName } from "../files/names.js";
 import { statusBadge } from "../parts/components.js";
 import { h } from "../parts/dom.js";
+import { formatCount, formatDuration, formatList, formatNumber, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { formatNumber, formatList, formatDuration, formatSize, formatCount } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Stats} Stats @typedef {import("../api-types.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */

@@ -1,6 +1,6 @@
 /** Names and descriptions of background jobs. */
+import { formatCount, formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/formatting.js";
 
 /** @type {Record<string, {name: string, description: string}>} */
 export const JOBS = {

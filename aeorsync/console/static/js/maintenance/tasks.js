@@ -2,10 +2,10 @@
 import { requestJson } from "../parts/api.js";
 import { progressBar, relativeTime, statusBadge, table } from "../parts/components.js";
 import { h } from "../parts/dom.js";
+import { formatDuration } from "../parts/formatting.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDuration } from "../parts/formatting.js";
-import { jobName, describeTaskResult } from "./jobs.js";
+import { describeTaskResult, jobName } from "./jobs.js";
 
 /** @typedef {import("../api-types.js").Task} Task */
 

@@ -3,10 +3,10 @@ import { requestJson } from "../parts/api.js";
 import { section } from "../parts/components.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
+import { formatCount, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
-import { withBusyButton, showNotice, showError } from "../parts/notices.js";
+import { showError, showNotice, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/formatting.js";
 import { JOBS } from "./jobs.js";
 
 /** @param {() => unknown} onStarted */

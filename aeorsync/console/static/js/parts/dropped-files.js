@@ -5,14 +5,14 @@ import { joinPath } from "./formatting.js";
  * @typedef {{file: File, path: string}} LocalFile
  * @typedef {object} DroppedItems
  * @property {LocalFile[]} files
- * @property {string[]} folders the empty ones
- * @property {string[]} unreadable what this device does not let the browser read
+ * @property {string[]} folders empty folders only
+ * @property {string[]} unreadable paths that the browser is not allowed to read
  */
 
 /**
  * @param {DragEvent} event
- * @param {string} folder where the files are to go
- * @param {(found: number) => unknown} onProgress hears now and then how many there are so far
+ * @param {string} folder the destination folder
+ * @param {(found: number) => unknown} onProgress called periodically with the number of files found so far
  * @returns {Promise<DroppedItems>}
  */
 export async function readDroppedItems(event, folder, onProgress) {

@@ -1,5 +1,5 @@
 /** Single-use invitation codes: shows the command to run and waits for the code to be used. */
-import { requestJson, getJson } from "./api.js";
+import { getJson, requestJson } from "./api.js";
 import { copyableText } from "./dialogs.js";
 import { h } from "./dom.js";
 import { t } from "./translation.js";

@@ -28,7 +28,7 @@ export function t(parts, ...values) {
 /**
  * Formats a count with the language's plural form.
  *
- * @param {number} value @param {string} formattedValue the number as it is written @param {string} singular @param {string} pluralForm
+ * @param {number} value @param {string} formattedValue the number, formatted for display @param {string} singular @param {string} pluralForm
  */
 export function formatPlural(value, formattedValue, singular, pluralForm) {
   const forms = translations[`{0} ${singular}|${pluralForm}`];

@@ -1,6 +1,6 @@
 /** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
 import { currentSession } from "../session.js";
-import { showNotice, showError } from "./notices.js";
+import { showError, showNotice } from "./notices.js";
 import { t } from "./translation.js";
 
 /** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} UndoOffer */
@@ -22,11 +22,11 @@ export function writeSessionValue(name, value) {
 }
 
 /**
- * @template {unknown[]} Given
- * @param {string} text what was done
- * @param {string} module `import.meta.url` of the module that exports `back`
- * @param {(...given: Given) => unknown} undoFunction
- * @param {Given} args plain data
+ * @template {unknown[]} Args
+ * @param {string} text the notice that describes the completed action
+ * @param {string} module `import.meta.url` of the module that exports `undoFunction`
+ * @param {(...args: Args) => unknown} undoFunction
+ * @param {Args} args must be serializable as JSON
  */
 export function offerUndo(text, module, undoFunction, ...args) {
   const offer = { text, module, name: undoFunction.name, given: args, at: Date.now() };

@@ -23,7 +23,7 @@ export function startTrackingConflicts(signal) {
   refresh().catch(showError);
 }
 
-/** @param {AbortSignal} signal @param {(unresolved: UnresolvedConflicts) => void} show called now, if they are known, and on each change */
+/** @param {AbortSignal} signal @param {(unresolved: UnresolvedConflicts) => void} show called immediately if the conflicts are loaded, and on each change */
 export function watchConflicts(signal, show) {
   watchers.add(show);
   signal.addEventListener("abort", () => watchers.delete(show));

@@ -1,13 +1,13 @@
 /** Shows a shared folder or file. */
+import { displayName } from "../files/names.js";
+import { previewFile } from "../files/preview.js";
 import { isAbortError } from "../parts/api.js";
 import { h } from "../parts/dom.js";
+import { formatCount, formatDate, formatSize } from "../parts/formatting.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, formatSize, formatCount } from "../parts/formatting.js";
-import { previewFile } from "../files/preview.js";
-import { displayName } from "../files/names.js";
-import { fetchRemainingEntries, startDownload, sharedItemUrl, fetchSharedListing } from "./link.js";
+import { fetchRemainingEntries, fetchSharedListing, sharedItemUrl, startDownload } from "./link.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -19,7 +19,7 @@ const SEARCH_FIELD_THRESHOLD = 30;
 
 const nameCollator = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
 
-/** @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @returns {Promise<Child[]>} */
+/** @param {SharedListing} listing @param {string[]} names the path segments @param {AbortSignal} signal @returns {Promise<Child[]>} */
 export const sharedItemPage = async (listing, names, signal) =>
   listing.entry_type === FOLDER_ENTRY_TYPE ? folderView(listing, names, signal) : fileView(listing, names, signal);
 
@@ -73,7 +73,7 @@ function describeTotals(items) {
   return isComplete ? `${formatCount(files, "file")}, ${formatSize(bytes)}` : formatCount(items.length, "item");
 }
 
-/** @param {SharedEntry} item @param {string[]} names where it is */
+/** @param {SharedEntry} item @param {string[]} names the path segments */
 function entryRow(item, names) {
   const { name, files, size: bytes } = item;
   const isFolder = item.entry_type === FOLDER_ENTRY_TYPE;
@@ -140,7 +140,7 @@ async function siblingNavigation(names, signal) {
   return h("nav", { class: "row turn", "aria-label": t`Other files` }, siblingLink(files[at - 1], "back"), siblingLink(files[at + 1], "next"));
 }
 
-/** @param {string[]} names @param {string} title @param {Child} summary @param {string} buttonLabel of the button; empty for none */
+/** @param {string[]} names @param {string} title @param {Child} summary @param {string} buttonLabel empty for no button */
 function pageHeader(names, title, summary, buttonLabel) {
   const parentSegments = names.slice(0, -1);
   const back = h("a", { class: "way-back", href: sharedItemUrl(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));

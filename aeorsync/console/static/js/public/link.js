@@ -23,7 +23,7 @@ export const currentPathSegments = () => location.pathname.slice(LINK_ROOT.lengt
 export const sharedItemUrl = (names) => LINK_ROOT + names.map((name) => `/${encodeURIComponent(name)}`).join("");
 
 /**
- * Fetches the item at a path. A large folder has only its first entries; see `complete`.
+ * Fetches the item at a path. A large folder has only its first entries; see `fetchRemainingEntries`.
  *
  * @param {string[]} names @param {Record<string, string>} [headers] @returns {Promise<SharedListing>}
  */
@@ -37,7 +37,7 @@ export async function fetchSharedListing(names, headers) {
 
 /**
  * Fetches a folder's remaining entries, page by page.
- * @param {SharedListing} listing @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [onPage] called after each page
+ * @param {SharedListing} listing @param {string[]} names the folder's path segments @param {AbortSignal} signal @param {() => void} [onPage] called after each page
  */
 export async function fetchRemainingEntries(listing, names, signal, onPage) {
   while (listing.next) {

@@ -1,13 +1,13 @@
 /** The page of a public link or upload link. It relies only on its own URL. */
+import { displayName } from "../files/names.js";
 import { ApiError, isAbortError } from "../parts/api.js";
-import { requireElement, h, replaceContent } from "../parts/dom.js";
+import { h, replaceContent, requireElement } from "../parts/dom.js";
+import { formatDay } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
-import { formatDay } from "../parts/formatting.js";
-import { displayName } from "../files/names.js";
-import { uploadLinkPage } from "./upload-page.js";
-import { currentPathSegments, fetchSharedListing } from "./link.js";
 import { sharedItemPage } from "./download-page.js";
+import { currentPathSegments, fetchSharedListing } from "./link.js";
+import { uploadLinkPage } from "./upload-page.js";
 
 /** Milliseconds before the loading message appears. */
 const LOADING_MESSAGE_DELAY_MS = 500;

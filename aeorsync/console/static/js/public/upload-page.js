@@ -2,10 +2,10 @@
 import { encodePath } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped-files.js";
+import { formatCount, formatSize } from "../parts/formatting.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
-import { showNotice, showError, announce } from "../parts/notices.js";
+import { announce, showError, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatSize, formatCount } from "../parts/formatting.js";
 import { LINK_ROOT } from "./link.js";
 
 /** @typedef {import("../parts/dropped-files.js").LocalFile} LocalFile */

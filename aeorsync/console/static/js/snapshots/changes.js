@@ -2,12 +2,12 @@
 import { encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, section } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { icon, iconNameForEntry } from "../parts/icons.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
-import { withBusyButton, showError } from "../parts/notices.js";
+import { baseName, formatDate, formatList, parentPath, snapshotDisplayName } from "../parts/formatting.js";
+import { icon, iconNameForEntry } from "../parts/icons.js";
+import { showError, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { formatDate, parentPath, formatList, baseName, snapshotDisplayName } from "../parts/formatting.js";
-import { restoreWholeSnapshot, restorePath } from "./restore.js";
+import { restorePath, restoreWholeSnapshot } from "./restore.js";
 
 /** @typedef {import("../api-types.js").Snapshot} Snapshot */
 /** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
@@ -19,7 +19,7 @@ const CHANGE_LABELS = /** @type {const} */ ([
   ["added", t`new`],
 ]);
 
-/** @param {HTMLElement} main @param {string} idOrName its id or name @param {AbortSignal} signal */
+/** @param {HTMLElement} main @param {string} idOrName the snapshot's id or name @param {AbortSignal} signal */
 export async function showChangesSinceSnapshot(main, idOrName, signal) {
   /** @type {{items: Snapshot[]}} */
   const { items } = await getJson("/versions/snapshots", signal);
@@ -84,7 +84,7 @@ function changesView(snapshot, changes, hasMore) {
   ];
 }
 
-/** @param {Snapshot} snapshot @param {string} title @param {Change[]} changes @param {boolean} isRestorable whether it can come back */
+/** @param {Snapshot} snapshot @param {string} title @param {Change[]} changes @param {boolean} isRestorable whether the rows offer a restore */
 function changesSection(snapshot, title, changes, isRestorable) {
   let last = "/";
   const rows = changes.flatMap((change) => {

@@ -1,12 +1,12 @@
 /** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { runForEach } from "../files/bulk.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
-import { requestJson, encodePath, getJson } from "../parts/api.js";
+import { encodePath, getJson, requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
+import { baseName, formatCount, formatTimeInSentence, snapshotDisplayName } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
-import { baseName, snapshotDisplayName, formatCount, formatTimeInSentence } from "../parts/formatting.js";
 
 /** @typedef {import("../api-types.js").Snapshot} Snapshot */
 
@@ -29,9 +29,9 @@ export async function restorePath({ id }, path) {
 }
 
 /**
- * @param {string} text what was done @param {string} id of the snapshot that it came from
- * @param {[string, string | null][]} restored paths, and the snapshots that have them as they were; null where nothing changed
- * @param {string[]} [skippedPrivate] private folders, which stayed as they are
+ * @param {string} text the notice that describes the restore @param {string} id the id of the restored snapshot
+ * @param {[string, string | null][]} restored each path with the snapshot of its previous state, or null if nothing changed
+ * @param {string[]} [skippedPrivate] private folders that the restore left unchanged
  */
 export function offerUndoSnapshotRestore(text, id, restored, skippedPrivate = []) {
   const changed = /** @type {[string, string][]} */ (restored.filter(([, before]) => before));

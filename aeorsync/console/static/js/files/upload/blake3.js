@@ -22,7 +22,7 @@ for (let at = 0; at < MESSAGE_SCHEDULE.length; at += 1) MESSAGE_SCHEDULE[at] = a
 /** Allocates a zero-padded buffer of whole blocks. @param {number} size */
 export const allocateBlocks = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK_BYTES) * BLOCK_BYTES);
 
-/** @param {Uint8Array} bytes as `room` makes them @param {number} size @returns {Uint8Array} 32 bytes */
+/** @param {Uint8Array} bytes a buffer from `allocateBlocks` @param {number} size @returns {Uint8Array} 32 bytes */
 export function blake3(bytes, size) {
   const words = new Int32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
   const pieces = Math.ceil(size / LEAF_BYTES) || 1;

@@ -1,5 +1,5 @@
 /** Chunks and hashes files in a worker, which keeps the page responsive. */
-import { blake3, allocateBlocks } from "./blake3.js";
+import { allocateBlocks, blake3 } from "./blake3.js";
 import { MAX_CHUNK_BYTES, findChunkEnd } from "./fastcdc.js";
 
 const CHUNK_ID_PREFIX = new TextEncoder().encode("chunk:");
@@ -18,7 +18,7 @@ function computeChunkId(bytes) {
 /**
  * Returns the next chunks of a file: their concatenated ids and end offsets.
  *
- * @param {Blob} file @param {number} start where a chunk begins @param {number} maxBytes bytes to read
+ * @param {Blob} file @param {number} start the offset of a chunk boundary @param {number} maxBytes the number of bytes to read
  */
 async function readChunks(file, start, maxBytes) {
   const bytes = new Uint8Array(await file.slice(start, start + Math.max(maxBytes, MAX_CHUNK_BYTES)).arrayBuffer());

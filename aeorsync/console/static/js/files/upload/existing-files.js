@@ -2,8 +2,8 @@
 import { requestJson } from "../../parts/api.js";
 import { openDialog } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
+import { baseName, formatCount, formatDate, formatSize, joinPath, numberedName, parentPath } from "../../parts/formatting.js";
 import { t } from "../../parts/translation.js";
-import { formatDate, parentPath, joinPath, baseName, numberedName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 import { isPrivateMarker, privateFolderError } from "../private.js";
 
@@ -20,7 +20,7 @@ const MAX_PATHS_PER_REQUEST = 5000;
  * Decides which files to upload, and to which paths.
  *
  * @param {LocalFile[]} files
- * @returns {Promise<{files: PlannedFile[], same: number}>} `same`: how many are there as they are here
+ * @returns {Promise<{files: PlannedFile[], same: number}>} `same` counts the files that already exist with the same size and modification time
  */
 export async function planUpload(files) {
   /** @type {PlannedFile[]} */
@@ -65,7 +65,7 @@ async function fetchExistingFiles(paths) {
 /**
  * Finds an unused name: "a.txt" becomes "a (2).txt", or the next free number.
  *
- * @param {string} path @param {Set<string>} uploadPaths in the same upload
+ * @param {string} path @param {Set<string>} uploadPaths the other paths in the same upload
  */
 async function findUnusedPath(path, uploadPaths) {
   for (let first = 2; ; first += 50) {

@@ -54,7 +54,7 @@ GEAR.trim()
 const [MASK_SMALL, MASK_LARGE, MASK_LOW] = [0xd90707, 0xd90303, 0x537000];
 
 /**
- * Finds the end of the chunk at `start`. `end` must be the end of the file or `LARGEST` bytes away.
+ * Finds the end of the chunk at `start`. `end` must be the end of the file or `MAX_CHUNK_BYTES` bytes away.
  *
  * @param {Uint8Array} bytes @param {number} start @param {number} end
  */

@@ -1,17 +1,17 @@
 /** The upload panel on every page: active, failed and previously unfinished uploads. */
 import { encodePath } from "../../parts/api.js";
 import { progressBar } from "../../parts/components.js";
-import { requireElement, h } from "../../parts/dom.js";
-import { showError, announce } from "../../parts/notices.js";
+import { h, requireElement } from "../../parts/dom.js";
+import { baseName, formatCount, formatList, formatNumber, formatSize } from "../../parts/formatting.js";
+import { announce, showError } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
-import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 import { rejectPrivateStorePaths } from "../private.js";
-import { UploadQueue } from "./queue.js";
-import { iconButton, batchRow, unfinishedUploadRow } from "./row.js";
-import { offerUndoReplacement } from "./replaced.js";
 import { planUpload } from "./existing-files.js";
-import { trackUpload, removeUploadRecord, saveUploadProgress, listUnfinishedUploads } from "./unfinished.js";
+import { UploadQueue } from "./queue.js";
+import { offerUndoReplacement } from "./replaced.js";
+import { batchRow, iconButton, unfinishedUploadRow } from "./row.js";
+import { listUnfinishedUploads, removeUploadRecord, saveUploadProgress, trackUpload } from "./unfinished.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */
 
@@ -41,7 +41,7 @@ let autoCloseTimer = 0;
  * Uploads dropped or selected files.
  *
  * @param {string} into @param {import("./existing-files.js").LocalFile[]} files @param {string[]} folders
- * @param {string[]} [unreadable] what this device does not let the browser read
+ * @param {string[]} [unreadable] paths that the browser is not allowed to read
  */
 export async function startUpload(into, files, folders, unreadable = []) {
   unreadablePaths.push(...unreadable);

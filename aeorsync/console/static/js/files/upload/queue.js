@@ -1,5 +1,5 @@
 /**
- * The upload queue. Small files are grouped into batches (parcels), a few of which are sent concurrently. Uploads
+ * The upload queue. Small files are grouped into batches, a few of which are sent concurrently. Uploads
  * continue across pages and resume automatically after a connection failure.
  */
 import { isAbortError } from "../../parts/api.js";
@@ -10,12 +10,12 @@ import { uploadFiles } from "./transfer.js";
 
 /**
  * @typedef {import("./transfer.js").PlannedFile} PlannedFile
- * @typedef {object} Upload what somebody dropped or chose at once
- * @property {string} into the folder it goes to
- * @property {string[]} names what was dropped
- * @property {boolean} isFolder whether a folder is among them
- * @property {number} left files that are not stored yet
- * @property {number} bytes of those
+ * @typedef {object} Upload the files that the user dropped or selected in one action
+ * @property {string} into the destination folder
+ * @property {string[]} names names of the dropped items
+ * @property {boolean} isFolder whether the items include a folder
+ * @property {number} left the number of files that are not stored yet
+ * @property {number} bytes the total size of those files
  *
  * @typedef {object} UploadBatch
  * @property {Upload} upload
@@ -25,7 +25,7 @@ import { uploadFiles } from "./transfer.js";
  * @property {number} sent
  * @property {"waits" | "goes" | "done" | "failed"} state
  * @property {string} errorMessage
- * @property {string[]} conflicts paths that somebody else wrote meanwhile
+ * @property {string[]} conflicts paths that someone else wrote during the upload
  * @property {import("./replaced.js").ReplacedFile[]} replaced
  * @property {AbortController} abortController
  */

@@ -1,13 +1,13 @@
 /** Offers to restore the files that an upload replaced. */
 import { revertChange } from "../../history/restore-version.js";
 import { fetchFileHistory } from "../../history/versions.js";
+import { baseName, formatCount } from "../../parts/formatting.js";
 import { showNotice } from "../../parts/notices.js";
 import { t } from "../../parts/translation.js";
 import { offerUndo } from "../../parts/undo.js";
-import { baseName, formatCount } from "../../parts/formatting.js";
 import { runForEach } from "../bulk.js";
 
-/** @typedef {{path: string, version: string, hash: string}} ReplacedFile `version`: what was written; `hash`: of what was there */
+/** @typedef {{path: string, version: string, hash: string}} ReplacedFile `version` is the uploaded version, and `hash` is the content hash of the replaced one */
 
 /** @param {ReplacedFile[]} replaced */
 export async function offerUndoReplacement(replaced) {

@@ -1,9 +1,9 @@
 /** A row of the upload panel: one file, a batch of small files, or an unfinished upload. */
 import { progressBar } from "../../parts/components.js";
 import { h } from "../../parts/dom.js";
+import { baseName, formatCount, formatList, formatNumber, formatSize } from "../../parts/formatting.js";
 import { icon } from "../../parts/icons.js";
 import { t } from "../../parts/translation.js";
-import { formatNumber, formatList, baseName, formatSize, formatCount } from "../../parts/formatting.js";
 import { displayName } from "../names.js";
 
 /** @typedef {import("./queue.js").UploadBatch} UploadBatch @typedef {import("./unfinished.js").UploadRecord} UploadRecord */

@@ -9,18 +9,18 @@ import { t } from "../../parts/translation.js";
 import { SMALL_FILE_BYTES, chunkFile } from "./chunk-workers.js";
 
 /**
- * @typedef {{file: File, path: string, base: string | null, hash?: string}} PlannedFile `base` and `hash`: ETag and content of
- *   what it replaces
+ * @typedef {{file: File, path: string, base: string | null, hash?: string}} PlannedFile `base` and `hash` are the ETag and
+ *   content hash of the file that it replaces
  * @typedef {{file: File, start: number, end: number, id: Uint8Array}} Chunk
  * @typedef {object} TransferOptions
  * @property {AbortSignal} signal
- * @property {(bytes: number) => void} onProgress more bytes that the node has by now; negative where it lost some
- * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} retry does it again after a broken connection
+ * @property {(bytes: number) => void} onProgress reports additional bytes that the node has, or a negative number if bytes must be resent
+ * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} retry repeats the work after a connection failure
  */
 
 /** The target size of a request, in bytes. */
 const TARGET_REQUEST_BYTES = 4 * 1024 * 1024;
-/** Bytes of a large file per request. The size grows to `MOST` while requests take under `QUICK` milliseconds. */
+/** Bytes of a large file per request. The size grows to `MAX_SEGMENT_BYTES` while requests take under `FAST_REQUEST_MS` milliseconds. */
 const [INITIAL_SEGMENT_BYTES, MAX_SEGMENT_BYTES, FAST_REQUEST_MS] = [2 * TARGET_REQUEST_BYTES, 8 * TARGET_REQUEST_BYTES, 2000];
 const CHUNK_ID_BYTES = 32;
 const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
@@ -31,7 +31,7 @@ export async function uploadFiles(files, folders, options) {
   /** @type {Chunk[]} */
   let pendingChunks = [];
   let inFlight = Promise.resolve();
-  // The next load is chunked while the previous one is being sent.
+  // The next request is chunked while the previous one is being sent.
   const flush = async () => {
     await inFlight;
     const chunks = pendingChunks;
@@ -79,7 +79,7 @@ export async function uploadFiles(files, folders, options) {
 }
 
 /**
- * @param {unknown} body @param {string} key by which the node knows it again @param {AbortSignal} signal
+ * @param {unknown} body @param {string} key the idempotency key @param {AbortSignal} signal
  * @returns {Promise<{files: {path: string, version: string, conflict: boolean}[]}>}
  */
 const commitFiles = (body, key, signal) =>
@@ -159,9 +159,9 @@ function encodeFrames(chunks) {
 /**
  * Sends chunks with progress reporting, which `fetch` does not support.
  *
- * @param {string} url @param {Blob} body @param {number} size of the chunks alone
+ * @param {string} url @param {Blob} body @param {number} size the total size of the chunks, without framing
  * @param {(bytes: number) => void} onProgress @param {AbortSignal} signal
- * @returns {Promise<any>} the answer
+ * @returns {Promise<any>} the parsed response body
  */
 function postWithProgress(url, body, size, onProgress, signal) {
   return new Promise((resolve, reject) => {
