@@ -98,16 +98,16 @@ export function policiesSection(signal) {
       [
         formField(t`Folder`, path, t`Includes subfolders. Enter / for all files.`),
         formField(t`Writable on`, writers.input, t`Changes made on any other node stay on that node.`),
-        writers.some,
+        writers.checkboxGroup,
         formField(t`Concurrent edits`, selectInput("conflicts", CONFLICT_OPTIONS, policy?.conflicts)),
         formField(t`Confirm a write once it reaches`, selectInput("consistency", CONSISTENCY_OPTIONS, policy?.consistency)),
         formField(t`Store file contents on`, selectInput("copies", COPY_COUNT_OPTIONS, policy?.copies?.toString()), t`Files stored on only one node are lost if its disk fails.`),
-        ...(zoneNames.length ? [formField(t`Storage zones`, zones.input), zones.some] : []),
+        ...(zoneNames.length ? [formField(t`Storage zones`, zones.input), zones.checkboxGroup] : []),
       ],
       t`Save`,
       async (formData) => {
         const valueOf = (/** @type {string} */ name) => formData.get(name) || null;
-        const json = { path: formData.get("path"), writers: writers.chosen(formData), conflicts: valueOf("conflicts"), consistency: valueOf("consistency"), copies: valueOf("copies"), zones: zones.chosen(formData) };
+        const json = { path: formData.get("path"), writers: writers.selectedValues(formData), conflicts: valueOf("conflicts"), consistency: valueOf("consistency"), copies: valueOf("copies"), zones: zones.selectedValues(formData) };
         await requestJson("PUT", "/sync/policies", { json });
         await refresh();
       },
@@ -190,7 +190,7 @@ function multiSelectField(name, options, [groupLabel, emptyError], labels, initi
     if (!found.length) throw new Error(emptyError);
     return found;
   };
-  return { input, some: checkboxGroup, chosen: selectedValues };
+  return { input, checkboxGroup, selectedValues };
 }
 
 /** @param {string} name @param {[string, string][]} all @param {string | null} [current] */
