@@ -34,7 +34,7 @@ import { virtualList } from "./virtual-list.js";
 /** The sort order last selected in this browser. */
 const [savedSort, savedDirection] = (localStorage.getItem("order") ?? "").split(" ");
 /** @type {import("./listing.js").SortOrder} */
-const order = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort : "name", order: savedDirection === "desc" ? savedDirection : "asc" };
+const sortOrder = { sort: savedSort === "mtime" || savedSort === "size" ? savedSort : "name", order: savedDirection === "desc" ? savedDirection : "asc" };
 /**
  * Saved list positions, restored when the user navigates back.
  *
@@ -140,12 +140,12 @@ export function showFileBrowser(bar, container, current, signal) {
   const toggleAll = () => (selectAllBox.checked ? selection.selectAll() : clear());
   const selectAllBox = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: toggleAll });
   const onSortChanged = () => {
-    localStorage.setItem("order", `${order.sort} ${order.order}`);
+    localStorage.setItem("order", `${sortOrder.sort} ${sortOrder.order}`);
     rows.scrollToTop();
     listing.sort().catch(showError);
   };
   enableFullListPrinting(container, listing, signal);
-  container.replaceChildren(columnHeaders(selectAllBox, searchQuery ? null : order, onSortChanged), rows.view, emptyArea);
+  container.replaceChildren(columnHeaders(selectAllBox, searchQuery ? null : sortOrder, onSortChanged), rows.view, emptyArea);
   if (listing.length) onLoaded();
   else update();
   const restoreFocus = () => {
@@ -195,10 +195,10 @@ export function showPrivateStore(bar, container, current, root, signal) {
 
 /** @param {BrowserLocation} here @param {() => void} onLoaded @param {AbortSignal} signal */
 function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
-  const key = JSON.stringify([path, snapshot, searchQuery, order]);
+  const key = JSON.stringify([path, snapshot, searchQuery, sortOrder]);
   const old = visitedListings.get(key);
   const now = old ?? {
-    listing: new Listing({ folder: searchQuery ? "/" : path, name: searchQuery, snapshot }, order, signal, onLoaded),
+    listing: new Listing({ folder: searchQuery ? "/" : path, name: searchQuery, snapshot }, sortOrder, signal, onLoaded),
     spot: { top: 0, current: 0 },
   };
   now.listing.signal = signal;
