@@ -6,7 +6,7 @@ import { showError } from "../parts/notices.js";
 export class FileSelection {
   /** @type {Map<string, Entry>} */
   #entries = new Map();
-  /** The anchor of a range selection. @type {{path: string, place: number} | null} */
+  /** The anchor of a range selection. @type {{path: string, index: number} | null} */
   #anchor = null;
   /**
    * Pending requests for names. Actions wait for them, so they never apply to a partial selection.
