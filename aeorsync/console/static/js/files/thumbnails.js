@@ -20,7 +20,7 @@ const THUMBNAIL_TYPES = /^image\/(jpeg|png|gif|webp|avif|bmp|heic|heif)\b/;
 
 /** Thumbnail URLs by hash. The URL is empty if the browser cannot decode the image. @type {Map<string, string>} */
 const thumbnailUrls = new Map();
-/** @type {{place: HTMLElement, entry: Entry, snapshot: string | null}[]} */
+/** @type {{container: HTMLElement, entry: Entry, snapshot: string | null}[]} */
 let queuedThumbnails = [];
 /** @type {Set<string>} */
 const loadingHashes = new Set();
@@ -37,7 +37,7 @@ export const isViewableImage = (entry) =>
  */
 export function showThumbnail(container, entry, snapshot) {
   if (!isViewableImage(entry) || !THUMBNAIL_TYPES.test(entry.content_type) || entry.size > MAX_IMAGE_BYTES || showCachedThumbnail(container, entry)) return;
-  queuedThumbnails.push({ place: container, entry, snapshot });
+  queuedThumbnails.push({ container, entry, snapshot });
   clearTimeout(timer);
   timer = setTimeout(processQueue, LOAD_DELAY_MS);
 }
@@ -50,7 +50,7 @@ function showCachedThumbnail(container, { content_hash: hash = "" }) {
 }
 
 function processQueue() {
-  queuedThumbnails = queuedThumbnails.filter(({ place: container, entry }) => container.isConnected && !showCachedThumbnail(container, entry));
+  queuedThumbnails = queuedThumbnails.filter(({ container, entry }) => container.isConnected && !showCachedThumbnail(container, entry));
   for (const { entry, snapshot } of queuedThumbnails) {
     const hash = entry.content_hash ?? "";
     if (loadingHashes.size >= MAX_CONCURRENT_LOADS || loadingHashes.has(hash)) continue;
