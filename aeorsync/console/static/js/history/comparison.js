@@ -15,20 +15,20 @@ import { t } from "../parts/translation.js";
 export const versionContentUrl = (path, { version, end }) => fileUrl(path, end === "now" ? {} : { version });
 
 /**
- * @param {string} path @param {FileVersion} old
- * @param {FileVersion | null} now the current version, or null to show a preview without a comparison
+ * @param {string} path @param {FileVersion} fileVersion
+ * @param {FileVersion | null} current the current version, or null to show a preview without a comparison
  * @param {AbortSignal} signal @returns {Promise<HTMLElement[]>}
  */
-export async function compareWithCurrent(path, old, now, signal) {
-  const one = await toConflictVersion(path, old, signal);
-  if (!now) {
+export async function compareWithCurrent(path, fileVersion, current, signal) {
+  const one = await toConflictVersion(path, fileVersion, signal);
+  if (!current) {
     const [name, type] = [baseName(path), one.content_type ?? ""];
-    return [h("div", { class: "preview" }, await previewFile({ url: one.href ?? "", name, type, size: old.size }, signal))];
+    return [h("div", { class: "preview" }, await previewFile({ url: one.href ?? "", name, type, size: fileVersion.size }, signal))];
   }
-  if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
-  const other = await toConflictVersion(path, now, signal);
+  if (fileVersion.hash === current.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
+  const other = await toConflictVersion(path, current, signal);
   const sides = [
-    { name: t`the version from ${formatDate(old.writtenAt)}`, version: one },
+    { name: t`the version from ${formatDate(fileVersion.writtenAt)}`, version: one },
     { name: t`the current version`, version: other },
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return compareImages(path, sides);
@@ -40,16 +40,16 @@ export async function compareWithCurrent(path, old, now, signal) {
 /**
  * Converts a version to the shape used for conflicts, including its media type.
  *
- * @param {string} path @param {FileVersion} old @param {AbortSignal} signal @returns {Promise<Version>}
+ * @param {string} path @param {FileVersion} fileVersion @param {AbortSignal} signal @returns {Promise<Version>}
  */
-async function toConflictVersion(path, old, signal) {
-  const href = versionContentUrl(path, old);
-  const isLink = old.kind === "symlink" && old.end === "now";
+async function toConflictVersion(path, fileVersion, signal) {
+  const href = versionContentUrl(path, fileVersion);
+  const isLink = fileVersion.kind === "symlink" && fileVersion.end === "now";
   const { headers } = await sendRequest("HEAD", isLink ? fileUrl(path, { nofollow: "true" }) : href, { signal });
   const target = headers.get("X-AeorDB-Link-Target");
   return {
-    ...{ id: old.version, kind: old.kind, deleted: false, size: old.size, content_hash: old.hash, href },
+    ...{ id: fileVersion.version, kind: fileVersion.kind, deleted: false, size: fileVersion.size, content_hash: fileVersion.hash, href },
     ...{ content_type: headers.get("Content-Type"), target: target && decodeURIComponent(target) },
-    ...{ node_id: 0, updated_at: old.writtenAt, mtime: null, is_winner: old.end === "now" },
+    ...{ node_id: 0, updated_at: fileVersion.writtenAt, mtime: null, is_winner: fileVersion.end === "now" },
   };
 }
