@@ -28,10 +28,10 @@ export async function showFileHistory(main, path, selected, signal) {
     });
     const back = h("a", { class: "button", href: "#/history" }, t`New search`);
     if (!fileHistory) return replaceContent(main, emptyState("history", t`No history found`, t`No file is known at ${path}.`, back));
-    const { current: now, previousVersions, isTruncated } = fileHistory;
-    const all = now ? [now, ...previousVersions] : previousVersions;
-    const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? now;
-    const body = await comparisonView(path, shown, now === shown ? null : now, signal);
+    const { current, previousVersions, isTruncated } = fileHistory;
+    const all = current ? [current, ...previousVersions] : previousVersions;
+    const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? current;
+    const body = await comparisonView(path, shown, current === shown ? null : current, signal);
     const versions = h(
       "section",
       { class: "card list", "aria-label": t`Versions` },
@@ -63,23 +63,23 @@ export async function showFileHistory(main, path, selected, signal) {
 }
 
 /** @param {string} path @param {import("./versions.js").FileHistory} past */
-function historyHeading(path, { current: now, previousVersions }) {
+function historyHeading(path, { current, previousVersions }) {
   const folder = parentPath(path);
-  const container = `#/files${folder === "/" ? "" : encodePath(folder)}`;
+  const folderLink = `#/files${folder === "/" ? "" : encodePath(folder)}`;
   const many = previousVersions.length ? formatCount(previousVersions.length, "previous version") : t`No previous versions`;
   return pageHeading(
     displayName(baseName(path)),
-    [now && h("a", { class: "button", href: `${container}?show=${encodeURIComponent(baseName(path))}` }, icon("file"), t`Open`)],
-    h("span", null, h("a", { href: container }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
+    [current && h("a", { class: "button", href: `${folderLink}?show=${encodeURIComponent(baseName(path))}` }, icon("file"), t`Open`)],
+    h("span", null, h("a", { href: folderLink }, h("bdi", null, folder === "/" ? t`All files` : folder)), ` · ${many}`),
   );
 }
 
 /** Describes what happened to a version, and who did it. @param {FileVersion} old @returns {Child[]} */
-export function describeVersionStatus({ end, writtenAt: written, until, author: by, snapshots }) {
+export function describeVersionStatus({ end, writtenAt, until, author: by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${formatList(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */
   const parts = [
-    end === "now" ? [relativeTime(written)] : [],
+    end === "now" ? [relativeTime(writtenAt)] : [],
     end === "deleted" || !by ? [] : [by],
     end === "replaced" ? [t`replaced `, relativeTime(until)] : [],
     end === "deleted" ? [t`deleted `, relativeTime(until), by && t` by ${by}`] : [],
@@ -114,14 +114,14 @@ function versionRow(path, fileVersion, older, isShown) {
   );
 }
 
-/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} now the version to compare with @param {AbortSignal} signal */
-async function comparisonView(path, shown, now, signal) {
+/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} current the version to compare with @param {AbortSignal} signal */
+async function comparisonView(path, shown, current, signal) {
   if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
-  const contents = await compareWithCurrent(path, shown, now, signal).catch((error) => {
+  const contents = await compareWithCurrent(path, shown, current, signal).catch((error) => {
     if (error instanceof ApiError) return [h("p", { class: "refused" }, error.message)];
     throw error;
   });
-  const heading = now
+  const heading = current
     ? t`Changes since ${formatDate(shown.writtenAt)}`
     : shown.end === "now"
       ? t`Current version`
@@ -147,7 +147,7 @@ async function comparisonView(path, shown, now, signal) {
     h(
       "div",
       { class: "stack" },
-      h("div", { class: now ? "beside" : null }, versionCard(path, shown, now ? "left" : ""), now && versionCard(path, now, "right")),
+      h("div", { class: current ? "beside" : null }, versionCard(path, shown, current ? "left" : ""), current && versionCard(path, current, "right")),
       ...contents,
     ),
   );
