@@ -33,12 +33,12 @@ async function fetchCurrentVersion(path) {
 
 /** @param {UndoableChange} change */
 export async function revertChange({ path, version, before, hasResolved }) {
-  const now = await fetchCurrentVersion(path);
-  if (now?.version !== version)
+  const current = await fetchCurrentVersion(path);
+  if (current?.version !== version)
     throw new Error(t`${baseName(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await requestJson("POST", `/sync/conflicts${encodePath(path)}`, { json: { undo: version } });
   else if (before) await postRestore(path, before);
-  else await requestJson("DELETE", fileUrl(path), { headers: { "If-Match": now.etag } });
+  else await requestJson("DELETE", fileUrl(path), { headers: { "If-Match": current.etag } });
 }
 
 /**
@@ -48,19 +48,19 @@ export async function revertChange({ path, version, before, hasResolved }) {
  */
 export const canRestoreVersion = ({ end }) => end !== "now" && (end !== "unknown" || currentSession().is_root);
 
-/** @param {string} path @param {FileVersion} old */
-export async function restoreVersion(path, old) {
-  const { current: now } = await fetchFileHistory(path);
+/** @param {string} path @param {FileVersion} fileVersion */
+export async function restoreVersion(path, fileVersion) {
+  const { current } = await fetchFileHistory(path);
   /** @type {{changed: number, kept: {version: string}[], auto_snapshot: string | null}} */
-  const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: old.version }).catch((error) =>
+  const { changed, kept, auto_snapshot: snapshot } = await postRestore(path, { version: fileVersion.version }).catch((error) =>
     Promise.reject(currentSession().is_root ? error : explainForbiddenWrite(error)),
   );
   if (!changed) return showNotice(t`${baseName(path)} already matches that version.`);
-  const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
+  const before = !current ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await fetchCurrentVersion(path);
-  const text = t`Restored ${baseName(path)} as it was ${formatTimeInSentence(old.writtenAt)}.`;
+  const text = t`Restored ${baseName(path)} as it was ${formatTimeInSentence(fileVersion.writtenAt)}.`;
   if (!done || before === undefined) return showNotice(text);
-  offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
+  offerUndo(text, import.meta.url, undoVersionRestore, { path, version: done.version, before, hasResolved: !!current && kept.length > 1 });
 }
 
 /** @param {UndoableChange} change */
