@@ -135,7 +135,7 @@ async function versionsNearDay(entry, day, signal) {
   const { path } = entry;
   const { current: now, previousVersions } = await fetchFileHistory(path, signal);
   const all = now ? [now, ...previousVersions] : previousVersions;
-  const distance = (/** @type {FileVersion} */ { writtenAt: written, until }) => (day ? Math.max(0, written - (day + DAY_MS), day - until) : 0);
+  const distance = (/** @type {FileVersion} */ { writtenAt, until }) => (day ? Math.max(0, writtenAt - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);
   const canWrite = "deleted_at" in entry || hasPermission(entry, "u");
   const rows = all.filter((old) => near.includes(old)).map((old) => versionRow(path, old, canWrite));
