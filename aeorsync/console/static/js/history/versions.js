@@ -30,7 +30,7 @@ export async function fetchFileHistory(path, signal) {
   const { history, kept } = await getJson(`/versions/history${encodePath(path)}?limit=${MAX_VERSIONS}`, signal);
   // The first row is the current version, even if a snapshot also contains it.
   const exists = history.length > 0 && history[0].change_type !== "deleted";
-  const now = exists ? { ...fromHistoryEntry(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;
+  const current = exists ? { ...fromHistoryEntry(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;
   const previousVersions = kept.map(fromRetainedVersion);
   for (const entry of history.slice(exists ? 1 : 0)) {
     if (!entry.version) continue;
@@ -40,7 +40,7 @@ export async function fetchFileHistory(path, signal) {
     else previousVersions.push(old);
   }
   previousVersions.sort((one, other) => other.until - one.until || other.writtenAt - one.writtenAt);
-  return { current: now, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
+  return { current, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
 /** @param {HistoryEntry} step @returns {FileVersion} */
@@ -52,8 +52,8 @@ const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_ha
 });
 
 /** @param {RetainedVersion} kept @returns {FileVersion} */
-const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: written, given_up_at: until, end, author }) => ({
-  ...{ version, kind, size, hash, writtenAt: written, until, end },
+const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: writtenAt, given_up_at: until, end, author }) => ({
+  ...{ version, kind, size, hash, writtenAt, until, end },
   author: authorName({ author }) ?? "",
   snapshots: [],
 });
