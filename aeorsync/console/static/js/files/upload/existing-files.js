@@ -27,13 +27,13 @@ export async function planUpload(files) {
   const planned = [];
   /** @type {[LocalFile, ExistingFile][]} */
   const collisions = [];
-  let same = 0;
+  let unchangedCount = 0;
   const existing = await fetchExistingFiles(files.map(({ path }) => path));
   for (const localFile of files) {
     const old = existing.get(localFile.path);
     if (old && isPrivateMarker(old)) throw privateFolderError(localFile.path);
     if (!old) planned.push({ ...localFile, base: null });
-    else if (old.source_size === localFile.file.size && Math.floor(old.mtime ?? -1) === localFile.file.lastModified) same += 1;
+    else if (old.source_size === localFile.file.size && Math.floor(old.mtime ?? -1) === localFile.file.lastModified) unchangedCount += 1;
     else collisions.push([localFile, old]);
   }
   /** @type {OverwriteChoice | null} */
@@ -47,7 +47,7 @@ export async function planUpload(files) {
     if (decision.choice === "replace") planned.push({ ...localFile, base: old.etag, hash: old.content_hash });
     if (decision.choice === "both") planned.push({ ...localFile, path: await findUnusedPath(localFile.path, uploadPaths), base: null });
   }
-  return { files: planned, same };
+  return { files: planned, same: unchangedCount };
 }
 
 /** Looks up which of the files exist. @param {string[]} paths @returns {Promise<Map<string, ExistingFile>>} */
