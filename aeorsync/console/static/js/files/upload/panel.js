@@ -97,8 +97,8 @@ function scheduleRender() {
   redrawTimer ||= setTimeout(now, lastRenderedAt + REDRAW_INTERVAL_MS - performance.now());
 }
 
-const title = h("h2");
-const progress = progressBar(t`All uploads`, 0);
+const panelTitle = h("h2");
+const overallProgress = progressBar(t`All uploads`, 0);
 const speedLine = h("p", { class: "soft" });
 const conflictWarning = h("p", { class: "hint" });
 const unreadableWarning = h("p", { class: "hint", role: "alert" });
@@ -107,16 +107,16 @@ const pauseButton = iconButton("pause", t`Pause uploads`, () => queue.pause());
 const resumeButton = iconButton("play", t`Resume uploads`, () => queue.resume());
 const cancelButton = iconButton("close", t`Cancel all uploads`, () => queue.cancel(queue.batches.filter(isPending)));
 const closeButton = iconButton("close", t`Close upload panel`, () => ((unreadablePaths = []), clearBatches(queue.batches)));
-const rows = h("ul", { class: "lines" });
+const rowList = h("ul", { class: "lines" });
 const panel = h(
   "section",
   { class: "card", "aria-label": t`Uploads` },
-  h("header", null, title, h("div", { class: "row" }, pauseButton, resumeButton, cancelButton, closeButton)),
-  progress,
+  h("header", null, panelTitle, h("div", { class: "row" }, pauseButton, resumeButton, cancelButton, closeButton)),
+  overallProgress,
   speedLine,
   conflictWarning,
   unreadableWarning,
-  rows,
+  rowList,
 );
 /** @type {Map<UploadBatch | string, {element: HTMLElement, state?: string, update?: () => void}>} */
 const renderedRows = new Map();
@@ -130,12 +130,12 @@ function renderPanel() {
   if (!panel.isConnected) requireElement("#uploads").append(panel);
   const stored = countFiles(batches.filter(({ state }) => state === "done"));
   const hasFailures = batches.some(({ state }) => state === "failed");
-  title.textContent =
+  panelTitle.textContent =
     preparationStatus ||
     (open.length || hasFailures ? describeProgress(stored, countFiles(batches), open.length > 0) : "") ||
     (batches.length || unchangedCount ? describeResult(stored) : t`Unfinished upload`);
-  progress.hidden = speedLine.hidden = !open.length;
-  progress.value = sumBytes(batches, "size") ? sumBytes(batches, "sent") / sumBytes(batches, "size") : 0;
+  overallProgress.hidden = speedLine.hidden = !open.length;
+  overallProgress.value = sumBytes(batches, "size") ? sumBytes(batches, "sent") / sumBytes(batches, "size") : 0;
   speedLine.textContent = queue.stallReason || (queue.isPaused ? t`Paused. Data already uploaded is kept.` : describeSpeed(batches));
   pauseButton.hidden = !open.length || queue.isPaused;
   resumeButton.hidden = !open.length || !queue.isPaused;
@@ -178,7 +178,7 @@ function renderRows(batches, left) {
   if (overflowRow.textContent) elements.push(overflowRow);
   else overflowRow.remove();
   for (const [at, element] of elements.entries())
-    if (rows.children[at] !== element) rows.insertBefore(element, rows.children[at] ?? null);
+    if (rowList.children[at] !== element) rowList.insertBefore(element, rowList.children[at] ?? null);
 }
 
 /** @param {UploadBatch[]} batches */
@@ -211,7 +211,7 @@ function describeSpeed(batches) {
 function finishUploads() {
   saveUploadProgress();
   offerUndoReplacement(queue.batches.flatMap(({ replaced }) => replaced.splice(0))).catch(showError);
-  announce(`${title.textContent}.`);
+  announce(`${panelTitle.textContent}.`);
   const done = queue.batches.filter(({ state, conflicts: conflictPaths }) => state === "done" && !conflictPaths.length);
   autoCloseTimer = setTimeout(() => clearBatches(done), AUTO_CLOSE_MS);
 }
