@@ -15,7 +15,7 @@ export const iconButton = (iconName, label, onclick) =>
 /**
  * Rebuilds the row only when its state changes, because replacing a button during a click loses the click.
  *
- * @param {UploadBatch} batch @param {{stop: () => void, again: () => void}} actions
+ * @param {UploadBatch} batch @param {{stop: () => void, retry: () => void}} actions
  * @returns {{element: HTMLElement, state: string, update: () => void}}
  */
 export function batchRow(batch, actions) {
@@ -40,13 +40,13 @@ export function batchRow(batch, actions) {
     { class: state },
     icon(state === "done" ? "check" : state === "failed" ? "alert" : "upload"),
     h("div", { class: "grow" }, h("strong", { class: "clip", dir: "auto", title: name }, name), progress, line),
-    state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: actions.again }, t`Retry`),
+    state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: actions.retry }, t`Retry`),
     state !== "done" && iconButton("close", t`Cancel upload of ${name}`, actions.stop),
   );
   return { element, state, update };
 }
 
-/** @param {UploadRecord} record @param {{choose: () => void, forget: () => void}} actions */
+/** @param {UploadRecord} record @param {{choose: () => void, dismiss: () => void}} actions */
 export const unfinishedUploadRow = (record, actions) =>
   h(
     "li",
@@ -65,7 +65,7 @@ export const unfinishedUploadRow = (record, actions) =>
         "div",
         { class: "row" },
         h("button", { class: "primary", onclick: actions.choose }, t`Select again`),
-        h("button", { class: "quiet", onclick: actions.forget }, t`Dismiss`),
+        h("button", { class: "quiet", onclick: actions.dismiss }, t`Dismiss`),
       ),
     ),
   );
