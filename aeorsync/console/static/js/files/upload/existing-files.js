@@ -20,7 +20,7 @@ const MAX_PATHS_PER_REQUEST = 5000;
  * Decides which files to upload, and to which paths.
  *
  * @param {LocalFile[]} files
- * @returns {Promise<{files: PlannedFile[], same: number}>} `same` counts the files that already exist with the same size and modification time
+ * @returns {Promise<{files: PlannedFile[], unchangedCount: number}>} `same` counts the files that already exist with the same size and modification time
  */
 export async function planUpload(files) {
   /** @type {PlannedFile[]} */
@@ -47,7 +47,7 @@ export async function planUpload(files) {
     if (decision.choice === "replace") planned.push({ ...localFile, base: old.etag, hash: old.content_hash });
     if (decision.choice === "both") planned.push({ ...localFile, path: await findUnusedPath(localFile.path, uploadPaths), base: null });
   }
-  return { files: planned, same: unchangedCount };
+  return { files: planned, unchangedCount };
 }
 
 /** Looks up which of the files exist. @param {string[]} paths @returns {Promise<Map<string, ExistingFile>>} */

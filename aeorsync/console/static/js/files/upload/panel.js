@@ -53,7 +53,7 @@ export async function startUpload(into, files, folders, unreadable = []) {
   try {
     await rejectPrivateStorePaths([...files.map(({ path }) => path), ...folders]);
     const planned = await planUpload(files);
-    unchangedCount += planned.same;
+    unchangedCount += planned.unchangedCount;
     const upload = {
       into,
       names: names.slice(0, 3),
