@@ -3,7 +3,7 @@ import { describeAbsence, openAbsenceDialog } from "./cluster/absence.js";
 import { authorName, versionNodeName } from "./conflicts/version-names.js";
 import { displayName } from "./files/names.js";
 import { encodePath } from "./parts/api.js";
-import { section } from "./parts/components.js";
+import { cardSection } from "./parts/components.js";
 import { h } from "./parts/dom.js";
 import { baseName, formatList, parentPath } from "./parts/formatting.js";
 import { icon } from "./parts/icons.js";
@@ -20,7 +20,7 @@ export function pendingDecisionsSection(absence, unresolved) {
   const conflicts = unresolved?.items ?? [];
   if (!absence && !conflicts.length) return null;
   const hasMore = unresolved && (conflicts.length > MAX_SHOWN_CONFLICTS || unresolved.more);
-  return section(
+  return cardSection(
     t`Unresolved conflicts`,
     [hasMore && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${formatConflictCount(unresolved)}`)],
     h("ul", { class: "lines" }, absence && absenceRow(absence), conflicts.slice(0, MAX_SHOWN_CONFLICTS).map(conflictRow)),

@@ -1,6 +1,6 @@
 /** Cluster-wide folder policies and node roles. */
 import { getJson, requestJson } from "../parts/api.js";
-import { section, table } from "../parts/components.js";
+import { cardSection, table } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/events.js";
@@ -144,7 +144,7 @@ export function policiesSection(signal) {
   const rolesButton = h("button", { class: "quiet", onclick: editRoles }, icon("upkeep"), t`Node roles`);
   const foot = h("footer", { class: "row foot", hidden: true }, rolesButton);
   return {
-    element: section(t`Folder policies`, [add], container, foot),
+    element: cardSection(t`Folder policies`, [add], container, foot),
     /** @param {Member[]} members */
     async draw(members) {
       nodes = members.filter((member) => !member.removed_at);

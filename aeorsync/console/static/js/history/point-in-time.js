@@ -3,7 +3,7 @@ import { explainForbiddenWrite } from "../files/actions.js";
 import { displayName } from "../files/names.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
 import { encodePath, requestJson } from "../parts/api.js";
-import { emptyState, pageHeading, section } from "../parts/components.js";
+import { emptyState, pageHeading, cardSection } from "../parts/components.js";
 import { formField } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
@@ -90,7 +90,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
   const act = withBusyButton(() => restoreToTime(path, at));
   return [
     warningElement,
-    section(
+    cardSection(
       t`Changes to apply`,
       [h("button", { class: "primary", onclick: act }, icon("undo"), t`Restore this state`)],
       h("ul", { class: "lines" }, rows),

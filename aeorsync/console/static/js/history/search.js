@@ -3,7 +3,7 @@ import { hasPermission } from "../files/actions.js";
 import { folderPicker } from "../files/folder-picker.js";
 import { displayName } from "../files/names.js";
 import { getJson } from "../parts/api.js";
-import { emptyState, pageHeading, relativeTime, section } from "../parts/components.js";
+import { emptyState, pageHeading, relativeTime, cardSection } from "../parts/components.js";
 import { formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
@@ -67,7 +67,7 @@ export async function showLostFileSearch(main, query, signal) {
     const rows = await Promise.all(all.map((entry) => resultRow(entry, dayStart, signal)));
     const group = (/** @type {string} */ title, /** @type {HTMLElement[]} */ found, /** @type {boolean} */ hasMore) =>
       found.length > 0 &&
-      section(
+      cardSection(
         title,
         [],
         h("ul", { class: "lines missing" }, found),

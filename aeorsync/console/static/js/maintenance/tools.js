@@ -1,6 +1,6 @@
 /** Maintenance actions and their descriptions. */
 import { requestJson } from "../parts/api.js";
-import { section } from "../parts/components.js";
+import { cardSection } from "../parts/components.js";
 import { openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { formatCount, formatSize } from "../parts/formatting.js";
@@ -28,7 +28,7 @@ export function toolsSection(onStarted) {
       repairFromPeers,
     ],
   ];
-  return section(
+  return cardSection(
     t`Tools`,
     [],
     h(

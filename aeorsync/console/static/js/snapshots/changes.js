@@ -1,6 +1,6 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
 import { encodePath, getJson } from "../parts/api.js";
-import { emptyState, pageHeading, section } from "../parts/components.js";
+import { emptyState, pageHeading, cardSection } from "../parts/components.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { baseName, formatDate, formatList, parentPath, snapshotDisplayName } from "../parts/formatting.js";
@@ -100,7 +100,7 @@ function changesSection(snapshot, title, changes, isRestorable) {
     last = folder;
     return [head, changeRow(snapshot, change)];
   });
-  return section(title, [], h("ul", { class: "lines since" }, rows));
+  return cardSection(title, [], h("ul", { class: "lines since" }, rows));
 }
 
 /** @param {Snapshot} snapshot @param {string} path @param {string} label */
