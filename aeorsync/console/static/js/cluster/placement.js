@@ -1,6 +1,6 @@
 /** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
-import { cardSection, statusBadge, table } from "../parts/components.js";
+import { cardSection, statusBadge, dataTable } from "../parts/components.js";
 import { h, repeatWhileVisible, replaceContent } from "../parts/dom.js";
 import { coalesceCalls, subscribeToEvents } from "../parts/events.js";
 import { formatCount, formatDuration, formatList, formatSize } from "../parts/formatting.js";
@@ -29,7 +29,7 @@ export function placementSection(signal) {
       formatList(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
       placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
-    replaceContent(container, cardSection(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
+    replaceContent(container, cardSection(t`Data placement`, [], dataTable([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
   };
   const scheduleRefresh = coalesceCalls(250, () => refresh().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(placement|reset)/.test(type) && scheduleRefresh());

@@ -1,6 +1,6 @@
 /** Cluster-wide folder policies and node roles. */
 import { getJson, requestJson } from "../parts/api.js";
-import { cardSection, table } from "../parts/components.js";
+import { cardSection, dataTable } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/events.js";
@@ -60,7 +60,7 @@ export function policiesSection(signal) {
     replaceContent(
       container,
       items.length
-        ? table([t`Folder`, t`Writable on`, t`Concurrent edits`, t`Write quorum`, t`Stored on`, ""], items.map(row), t`Folder policies`)
+        ? dataTable([t`Folder`, t`Writable on`, t`Concurrent edits`, t`Write quorum`, t`Stored on`, ""], items.map(row), t`Folder policies`)
         : h("p", { class: "soft" }, t`No policies. All folders are writable on every node, and concurrent edits are kept as conflicts until resolved.`),
     );
   };
@@ -123,7 +123,7 @@ export function policiesSection(signal) {
       t`Node roles`,
       [
         h("p", null, t`A replica-only node receives all files but sends none. A node that rejects local writes still receives changes from other nodes.`),
-        table([t`Node`, t`Replica only`, t`Rejects local writes`], rows, t`Nodes`),
+        dataTable([t`Node`, t`Replica only`, t`Rejects local writes`], rows, t`Nodes`),
       ],
       t`Save`,
       async (formData) => {

@@ -1,5 +1,5 @@
 /** Prints all rows of a list, not only the visible ones. */
-import { table } from "../parts/components.js";
+import { dataTable } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { formatAbsoluteTime, formatNumber, formatSize } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
@@ -15,7 +15,7 @@ export function enableFullListPrinting(container, listing, signal) {
       return type === 3 ? [`${shown}/`, "", ""] : [shown, formatAbsoluteTime(mtime), formatSize(bytes)];
     });
     const isIncomplete = listing.hasMore || entries.length < listing.length;
-    paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
+    paper.replaceChildren(dataTable([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
     if (isIncomplete) paper.prepend(h("p", null, t`This list is incomplete. Only ${formatNumber(entries.length)} rows were loaded.`));
     container.append(paper);
   };

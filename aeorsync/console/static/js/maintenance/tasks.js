@@ -1,6 +1,6 @@
 /** Running and recent background tasks. */
 import { requestJson } from "../parts/api.js";
-import { progressBar, relativeTime, statusBadge, table } from "../parts/components.js";
+import { progressBar, relativeTime, statusBadge, dataTable } from "../parts/components.js";
 import { h } from "../parts/dom.js";
 import { formatDuration } from "../parts/formatting.js";
 import { withBusyButton } from "../parts/notices.js";
@@ -25,7 +25,7 @@ export function taskTable(items) {
     return h("p", { class: "soft" }, t`No tasks yet. The first scheduled task will run within an hour.`);
   const activeTasks = items.filter(isTaskActive);
   const shown = [...activeTasks, ...items.filter((task) => !isTaskActive(task)).slice(0, Math.max(0, MAX_SHOWN_TASKS - activeTasks.length))];
-  return table([t`Task`, t`When`, t`Result`, ""], shown.map(taskRow), t`Tasks`);
+  return dataTable([t`Task`, t`When`, t`Result`, ""], shown.map(taskRow), t`Tasks`);
 }
 
 /** @param {Task} task */
