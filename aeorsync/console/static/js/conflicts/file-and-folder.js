@@ -5,7 +5,7 @@ import { baseName, formatCount, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { keepBoth } from "./resolve.js";
+import { keepBothVersions } from "./resolve.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict */
 
@@ -26,7 +26,7 @@ export async function fileAndFolderConflictView(conflict, signal) {
       h("p", null, t`You can keep both by renaming the file.`),
       h(
         "button",
-        { class: "primary", "data-key": "both", onclick: withBusyButton(() => keepBoth(conflict)) },
+        { class: "primary", "data-key": "both", onclick: withBusyButton(() => keepBothVersions(conflict)) },
         t`Keep both and rename the file`,
       ),
     ),

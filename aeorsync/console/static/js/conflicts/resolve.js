@@ -87,7 +87,7 @@ export async function keepVersion(conflict, version) {
  *
  * @param {Conflict} conflict
  */
-export async function keepBoth(conflict) {
+export async function keepBothVersions(conflict) {
   const { version, copies } = await postResolution(conflict, { keep_both: "" });
   const names = copies.map((/** @type {{path: string}} */ copy) => `“${displayName(baseName(copy.path))}”`);
   recordResolution(t`Kept ${displayName(baseName(conflict.path))} and saved ${formatList(names)} next to it.`, { [conflict.path]: version });
