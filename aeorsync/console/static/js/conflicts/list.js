@@ -7,7 +7,7 @@ import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { recentResolutions, resolveMany, undoResolution } from "./resolve.js";
+import { recentResolutions, resolveConflicts, undoResolution } from "./resolve.js";
 import { authorName, versionNodeName } from "./version-names.js";
 
 /** @typedef {import("../api-types.js").Conflict} Conflict @typedef {import("../api-types.js").Version} Version */
@@ -62,7 +62,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
   resolve.onclick = () => {
     const selectedConflicts = all.filter(({ path }) => selected.has(path));
     const resolveWith = (/** @type {(conflict: Conflict) => Version | "both"} */ choose) => () =>
-      resolveMany(selectedConflicts, choose).finally(onChanged);
+      resolveConflicts(selectedConflicts, choose).finally(onChanged);
     const people = selectedConflicts
       .map(({ versions }) => versions.map(authorOrNodeName))
       .reduce((common, names) => common.filter((name) => names.filter((other) => other === name).length === 1));

@@ -105,7 +105,7 @@ export async function saveMergedText({ path, etag, versions }, bytes) {
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */
-export async function resolveMany(conflicts, choose) {
+export async function resolveConflicts(conflicts, choose) {
   /** @type {Record<string, string>} */
   const versions = {};
   // A bulk request carries no ETags, so it would discard versions that the user has not seen.
