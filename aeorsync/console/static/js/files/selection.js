@@ -38,7 +38,7 @@ export class FileSelection {
 
   /** Toggles one entry, or selects the range from the anchor to that entry. @param {Entry} entry @param {boolean} isRange */
   toggle = (entry, isRange) => {
-    const position = { path: entry.path, place: this.listing.indexOfPath(entry.path) };
+    const position = { path: entry.path, index: this.listing.indexOfPath(entry.path) };
     if (isRange && this.#anchor) this.#add(this.listing.fetchRange(this.#anchor, position));
     else if (!this.#entries.delete(entry.path)) this.#entries.set(entry.path, entry);
     this.#anchor = position;

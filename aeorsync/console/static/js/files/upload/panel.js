@@ -163,14 +163,14 @@ function renderRows(batches, left) {
     const old = renderedRows.get(batch);
     if (old?.state === batch.state) old.update?.();
     else {
-      const actions = { stop: () => queue.cancel([batch]), again: () => queue.retry(batch) };
+      const actions = { stop: () => queue.cancel([batch]), retry: () => queue.retry(batch) };
       const row = batchRow(batch, actions);
       old?.element.remove();
       renderedRows.set(batch, row);
     }
   }
   for (const kept of left) {
-    const actions = { choose: () => reselectFiles?.(kept), forget: () => (removeUploadRecord(kept.id), scheduleRender()) };
+    const actions = { choose: () => reselectFiles?.(kept), dismiss: () => (removeUploadRecord(kept.id), scheduleRender()) };
     if (!renderedRows.has(kept.id)) renderedRows.set(kept.id, { element: unfinishedUploadRow(kept, actions) });
   }
   overflowRow.textContent = batches.length > shown.length ? t`and ${formatNumber(batches.length - shown.length)} more` : "";
