@@ -95,7 +95,7 @@ async def defer_forged_paths(
     above = {
         path for path in local.ancestor_folders(forged) if not is_folder(remote_states.get(path))
     }
-    return replace(response, late=response.late | forged.keys() | above)
+    return replace(response, not_yet_received=response.not_yet_received | forged.keys() | above)
 
 
 def _exempt_paths(
@@ -114,7 +114,7 @@ def _exempt_paths(
         if context.ledger.journal.server_in_doubt
         else filter(is_sent_again, response.never_seen)
     )
-    return response.late.union(response.hidden, response.current, unseen)
+    return response.not_yet_received.union(response.hidden, response.current, unseen)
 
 
 def _find_forged(

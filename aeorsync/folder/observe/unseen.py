@@ -63,7 +63,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
     Attributes:
         current: Paths whose remote change is outdated: the server has our version, or nothing.
         never_seen: Paths whose synced version or deletion the server has never seen.
-        late: Paths whose version the server has yet to receive. Their remote changes must wait.
+        not_yet_received: Paths whose version the server has yet to receive. Their remote changes must wait.
         resurrected: The last synced state of paths that it lists although both sides deleted them.
         hidden: Paths that this user may no longer see.
         confirmed: Paths that were deleted with someone's confirmation.
@@ -71,7 +71,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
 
     current: frozenset[str] = frozenset()
     never_seen: frozenset[str] = frozenset()
-    late: frozenset[str] = frozenset()
+    not_yet_received: frozenset[str] = frozenset()
     resurrected: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()
     confirmed: frozenset[str] = frozenset()

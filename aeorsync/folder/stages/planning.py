@@ -97,7 +97,7 @@ class _PlanBuilder:
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.server_in_doubt:
-            status = VersionStatus(status.current, late=status.late, hidden=status.hidden)
+            status = VersionStatus(status.current, not_yet_received=status.not_yet_received, hidden=status.hidden)
         skipped = self._add_remote_changes(planner, local_changes, status, own_data)
         self._pair.pending_paths -= skipped
         for path, change in local_changes.items():
@@ -122,7 +122,7 @@ class _PlanBuilder:
         selection = PathFilter(self._pair.root, self._changes.rules)
         placeholder_files = placeholders.PlaceholderDetector(self._pair.root)
         is_first_sync = self._ledger.is_empty()
-        blocked = status.late | status.hidden
+        blocked = status.not_yet_received | status.hidden
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
         postponed = self._postpone_recovered_paths(local_changes)
         postponed |= read_files_changed_remotely(context, local_changes, pending) | status.current
