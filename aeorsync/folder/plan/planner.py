@@ -97,7 +97,7 @@ class Planner:
         self._conflicted = conflicted
         self._deleted_copy_versions: set[tuple[str, str]] = set()
         self._git_bookkeeping: dict[str, _PathStates] = {}
-        self._kept: set[str] = set()
+        self._kept_remote_deletions: set[str] = set()
         self._plan = Plan()
 
     def add(
@@ -138,7 +138,7 @@ class Planner:
             # The copy of this version was deleted locally, and the other version remotely.
             known, decision = None, reconcile(before, local_state, None, self._policy)
         if decision.reason is KeepReason.REMOTE_CHANGE and remote_state is None:
-            self._kept.add(path)
+            self._kept_remote_deletions.add(path)
         if decision.is_conflict and program_files.is_git_bookkeeping(path):
             self._git_bookkeeping[path] = _PathStates(synced, change, known)
             return
@@ -219,7 +219,7 @@ class Planner:
     def finish(self) -> Plan:
         """Return the plan, keeping the directories whose contents still need them."""
         self._choose_git_bookkeeping()
-        delete_git_bookkeeping(self._plan, self._kept)
+        delete_git_bookkeeping(self._plan, self._kept_remote_deletions)
         _report_replaced_folders(self._plan)
         _keep_needed_folders(self._plan)
         return self._plan
