@@ -117,7 +117,7 @@ class Client:
             found = self._found(path, agreed, here)
             is_known = self._is_known(agreed, told)
             if found is not None or not is_known:
-                planner.add(path, agreed, found, UNCHANGED if is_known else told)
+                planner.add_path(path, agreed, found, UNCHANGED if is_known else told)
         plan = planner.finish()
         self.clashes = {problem.path for problem in plan.problems}
         return plan

@@ -100,7 +100,7 @@ class Planner:
         self._kept_remote_deletions: set[str] = set()
         self._plan = Plan()
 
-    def add(
+    def add_path(
         self,
         path: str,
         synced: SyncedState | None,
@@ -261,7 +261,7 @@ def _was_deleted(
 
 
 class _PathStates(NamedTuple):
-    """The known states of a path. See `Planner.add`. ``reported`` is None if unchanged."""
+    """The known states of a path. See `Planner.add_path`. ``reported`` is None if unchanged."""
 
     synced: SyncedState | None
     change: LocalChange | None

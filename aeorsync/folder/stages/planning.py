@@ -101,7 +101,7 @@ class _PlanBuilder:
         skipped = self._add_remote_changes(planner, local_changes, status, own_data)
         self._pair.pending_paths -= skipped
         for path, change in local_changes.items():
-            planner.add(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
+            planner.add_path(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
         plan = self._finalize_plan(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             not_uploaded = planner.skipped & withheld_paths.keys()
@@ -154,7 +154,7 @@ class _PlanBuilder:
             is_unseen = path in status.never_seen
             if is_unseen and synced is not None:
                 change = change or reread_for_upload(context, path, synced, status)
-            planner.add(path, synced, change, state, is_unseen=is_unseen)
+            planner.add_path(path, synced, change, state, is_unseen=is_unseen)
         return skipped
 
     def _synced_state(self, path: str, change: LocalChange | None) -> SyncedState | None:

@@ -18,7 +18,7 @@ def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() ->
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
     planner.add_changed_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show this version when another user has deleted the main one.
-    planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
+    planner.add_path("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
     assert planner.finish().downloads == []
 
 
@@ -26,7 +26,7 @@ def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() ->
 def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
-    planner.add("plan", AGREED, gone, UNCHANGED)
+    planner.add_path("plan", AGREED, gone, UNCHANGED)
     plan = planner.finish()
     assert [drop.path for drop in plan.remote_deletes] == ["plan"] * was_asked_for
     assert [one.why for one in plan.problems] == [ProblemReason.DISK] * (not was_asked_for)
@@ -35,7 +35,7 @@ def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
-    planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
+    planner.add_path("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
     assert plan.remote_deletes == []
     assert [take.path for take in plan.downloads] == ["plan"]
@@ -47,6 +47,6 @@ def test_a_deletion_does_not_cover_an_identical_concurrent_version() -> None:
     wider = RemoteState(
         Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
     )
-    planner.add("plan", AGREED, gone, wider)
+    planner.add_path("plan", AGREED, gone, wider)
     [drop] = planner.finish().remote_deletes
     assert drop.base == AGREED.base != wider.base
