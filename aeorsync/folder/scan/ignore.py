@@ -95,15 +95,15 @@ class _PatternLevel(NamedTuple):
     """
 
     patterns: Patterns
-    inner: str = ""
+    relative_path: str = ""
 
     def verdict(self, name: str, *, is_folder: bool) -> bool | None:
         """Return True if an entry is ignored, False if re-included, None if nothing matches."""
-        return self.patterns.verdict(self.inner, name, is_folder=is_folder)
+        return self.patterns.verdict(self.relative_path, name, is_folder=is_folder)
 
     def for_subdirectory(self, name: str) -> "_PatternLevel":
         """Return the same patterns for a folder in this one."""
-        return _PatternLevel(self.patterns, f"{self.inner}{name}/")
+        return _PatternLevel(self.patterns, f"{self.relative_path}{name}/")
 
 
 class _UnreadableRulesError(Exception):
