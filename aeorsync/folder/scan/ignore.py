@@ -111,7 +111,7 @@ class _UnreadableRulesError(Exception):
 
     def __init__(self, why: ProblemReason, reason: str) -> None:
         super().__init__(reason)
-        self.why = why
+        self.reason_code = why
 
 
 class Ignore(msgspec.Struct, frozen=True):
@@ -274,12 +274,12 @@ class Ignore(msgspec.Struct, frozen=True):
                     texts.append(decode_text(other))
         except _UnreadableRulesError as error:
             self._report_problem(
-                folder.path, error.why, f": {error}. Until then nothing there is synced"
+                folder.path, error.reason_code, f": {error}. Until then nothing there is synced"
             )
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
             # upload ignored files.
-            only = "" if error.why is ProblemReason.CHANGING else IGNORE_FILE_NAME
+            only = "" if error.reason_code is ProblemReason.CHANGING else IGNORE_FILE_NAME
         self.files[folder.path] = digest.hex()
         self.texts[folder.path] = texts
         where = content_hash(folder.path.encode())
