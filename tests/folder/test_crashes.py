@@ -99,7 +99,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
 def restart(world: World) -> dict[str, str]:
     """Clean up temporary files as the next run would, and return the folder's contents."""
     scan = world.look()
-    list(scan.all())
+    list(scan.all_changes())
     clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     texts = {path.name: path.read_text() for path in world.path.iterdir()}
     assert not [name for name in texts if name.startswith(".")]
@@ -113,7 +113,7 @@ def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: W
     world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
     world.ledger.add_partial_download(PartialDownload("large", kept, b""))
     scan = world.look()
-    assert list(scan.all()) == []
+    assert list(scan.all_changes()) == []
     assert clean_temp_files(world.root, world.ledger, scan.temp_files, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
     assert world.scan() == {}
@@ -130,7 +130,7 @@ def test_an_undeletable_staged_file_does_not_block_the_sync(a: Person) -> None:
 def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> None:
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
     scan = world.look()
-    list(scan.all())
+    list(scan.all_changes())
     [trouble] = clean_temp_files(world.root, world.ledger, scan.temp_files, world.clock)
     assert (world.path / trouble.path).read_text() == "mine"
     assert list(world.scan()) == [trouble.path]

@@ -139,7 +139,7 @@ def test_a_large_file_edited_in_place_is_not_read_during_the_scan(
     opened.clear()
     with Ledger(a.ledger) as ledger, SafeRoot(a.path, "0123abcd") as root:
         scan = Scan(root, ledger, Ignore.parse(), SystemClock(), print)
-        assert [(found.path, found.is_unread) for found in scan.all()] == [("big", True)]
+        assert [(found.path, found.is_unread) for found in scan.all_changes()] == [("big", True)]
     assert opened == []
     assert a.sync().bytes_sent < 60_000
     b.sync()

@@ -58,7 +58,7 @@ class World:
 
     def scan(self, *paths: str) -> dict[str, LocalChange]:
         scan = self.look()
-        found = list(scan.changes_at(paths) if paths else scan.all())
+        found = list(scan.changes_at(paths) if paths else scan.all_changes())
         assert len({one.path for one in found}) == len(found)
         by_path = {one.path: one for one in found}
         unread = {one.path: one.fingerprint for one in found if one.is_unread}

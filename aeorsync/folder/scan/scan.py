@@ -120,7 +120,7 @@ class Scan:
         self.unread: set[str] = set()
         self.refreshed: list[tuple[str, Fingerprint, bool]] = []
 
-    def all(self) -> Iterator[LocalChange]:
+    def all_changes(self) -> Iterator[LocalChange]:
         """Yield all local changes.
 
         Raises:
@@ -135,7 +135,7 @@ class Scan:
     def changes_at(self, paths: Iterable[str]) -> Iterator[LocalChange]:
         """Yield the local changes at and below the given paths.
 
-        Raises the same errors as `all`.
+        Raises the same errors as `all_changes`.
         """
         self._root.require_present()
         done: set[str] = set()

@@ -188,13 +188,13 @@ class ChangeCollector:
                 self._rules, copies=ignore_files_first.ignore_file_conflict_copies(ledger)
             )
             scan = self._new_scan()
-            local_changes = list(scan.all())
+            local_changes = list(scan.all_changes())
             problems: list[Problem] = []
             if scan.temp_files and not self._options.dry_run:
                 # The cleanup needs the synced state to identify files that were moved aside.
                 self._clean_temp_files(scan)
                 problems = list(self._problems)
-                local_changes = list(self._new_scan().all())
+                local_changes = list(self._new_scan().all_changes())
             state_reset.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
         if not self._options.dry_run:
@@ -227,7 +227,7 @@ class ChangeCollector:
 
     def _run_scan(self) -> LocalScan:
         scan, paths = self._new_scan(), self._scan_scope.paths
-        found = scan.all() if paths is None else scan.changes_at(paths)
+        found = scan.all_changes() if paths is None else scan.changes_at(paths)
         changes = {change.path: change for change in found}
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)

@@ -122,7 +122,7 @@ def test_the_id_file_is_not_synced(world: World) -> None:
     (world.path / "sub").mkdir()
     shutil.copy(world.path / ID_FILE, world.path / "sub")
     scan = world.look()
-    assert [found.path for found in scan.all()] == ["sub"]
+    assert [found.path for found in scan.all_changes()] == ["sub"]
     assert scan.temp_files == []
     # A copied ID file must not prevent the removal of a remotely deleted directory.
     with world.root.open_directory() as folder:
