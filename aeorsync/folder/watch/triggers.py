@@ -309,7 +309,7 @@ async def listen_to_folder(
 ) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:
-        paths = await watch.changed()
+        paths = await watch.wait_for_changes()
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
             excluded = await bridge.run(ledger.journal.exclusions.all)

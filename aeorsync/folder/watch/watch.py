@@ -359,7 +359,7 @@ class FolderWatcher:
         if self._feed is not None:
             self._feed.close()
 
-    async def changed(self) -> frozenset[str] | None:
+    async def wait_for_changes(self) -> frozenset[str] | None:
         """Wait for the next burst, and return its paths, None for all; a cancel loses nothing."""
         while True:
             now = self._loop.time()

@@ -40,14 +40,14 @@ async def told(watch: FolderWatcher, *paths: str) -> set[str]:
     found: set[str] = set()
     async with asyncio.timeout(10):
         while not found >= set(paths):
-            found |= await watch.changed() or set()
+            found |= await watch.wait_for_changes() or set()
     return found
 
 
 async def quiet(watch: FolderWatcher) -> bool:
     try:
         async with asyncio.timeout(0.3):
-            await watch.changed()
+            await watch.wait_for_changes()
     except TimeoutError:
         return True
     return False
@@ -163,7 +163,7 @@ async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
             await told(watch, "log")
             writing = asyncio.create_task(write_on())
             for _ in range(2):
-                assert await asyncio.wait_for(watch.changed(), 5) == {"log"}
+                assert await asyncio.wait_for(watch.wait_for_changes(), 5) == {"log"}
             writing.cancel()
 
 
@@ -219,7 +219,7 @@ async def test_too_many_changes_request_a_full_scan(
         for number in range(60):
             (root.path / str(number)).touch()
         async with asyncio.timeout(60):
-            while await watch.changed() is not None:
+            while await watch.wait_for_changes() is not None:
                 pass
 
 
@@ -235,7 +235,7 @@ async def test_an_inotify_queue_overflow_requests_a_full_scan(
     async with watching(root) as watch:
         monkeypatch.setattr(inotify, "read", lossy)
         write(root, "file")
-        assert await watch.changed() is None
+        assert await watch.wait_for_changes() is None
 
 
 async def test_cancelling_during_the_directory_walk_leaves_no_thread(
@@ -279,4 +279,4 @@ async def test_without_reliable_inotify_the_watcher_polls_and_names_any_limit_re
     monkeypatch.setattr(watch_module, "_RESCAN_TO_LISTING_RATIO", 0)
     async with watching(root, OFTEN, says=limit) as watch, asyncio.timeout(10):
         for _ in range(3):
-            assert await watch.changed() is None
+            assert await watch.wait_for_changes() is None
