@@ -184,7 +184,7 @@ class FolderSync:
         triggers = PassTriggers(pair.transfers.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
         async with create_watcher(pair.root, pair.ledger, self.options, report) as watch:
-            meter = ProgressMeter(pair.transfers, report, triggers, watch.written)
+            meter = ProgressMeter(pair.transfers, report, triggers, watch.paths_being_written)
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
                 listen_to_server(self.client, pair.scope, triggers),

@@ -63,7 +63,8 @@ class VersionStatus(msgspec.Struct, frozen=True):
     Attributes:
         current: Paths whose remote change is outdated: the server has our version, or nothing.
         never_seen: Paths whose synced version or deletion the server has never seen.
-        not_yet_received: Paths whose version the server has yet to receive. Their remote changes must wait.
+        not_yet_received: Paths whose version the server has yet to receive. Their remote changes
+            must wait.
         resurrected: The last synced state of paths that it lists although both sides deleted them.
         hidden: Paths that this user may no longer see.
         confirmed: Paths that were deleted with someone's confirmation.

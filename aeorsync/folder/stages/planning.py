@@ -97,11 +97,15 @@ class _PlanBuilder:
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.server_in_doubt:
-            status = VersionStatus(status.current, not_yet_received=status.not_yet_received, hidden=status.hidden)
+            status = VersionStatus(
+                status.current, not_yet_received=status.not_yet_received, hidden=status.hidden
+            )
         skipped = self._add_remote_changes(planner, local_changes, status, own_data)
         self._pair.pending_paths -= skipped
         for path, change in local_changes.items():
-            planner.add_path(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
+            planner.add_path(
+                path, change.synced or status.resurrected.get(path), change, UNCHANGED
+            )
         plan = self._finalize_plan(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             not_uploaded = planner.skipped & withheld_paths.keys()

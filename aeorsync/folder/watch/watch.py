@@ -373,7 +373,7 @@ class FolderWatcher:
                 ):
                     await self._woken.wait()
 
-    def written(self) -> Collection[str]:
+    def paths_being_written(self) -> Collection[str]:
         """Return the paths that are being written to now, and are reported later."""
         return self._writing.keys()
 

@@ -35,7 +35,9 @@ def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
-    planner.add_path("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
+    planner.add_path(
+        "plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9")
+    )
     plan = planner.finish()
     assert plan.remote_deletes == []
     assert [take.path for take in plan.downloads] == ["plan"]
