@@ -184,7 +184,7 @@ class Wire:
         del node_id, repair
         return WakeReply(linked=self._stance.pulls_from_peer)
 
-    async def offer(
+    async def push_entries(
         self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
     ) -> OfferReply:
         lost = [encode(Kind.MISSING, b"".join(missing))] if missing else []
