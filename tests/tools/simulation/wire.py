@@ -197,7 +197,7 @@ class Wire:
 
         return await self._push(answer)
 
-    async def offer_chunks(
+    async def push_chunks(
         self, header: OfferHeader, chunks: Sequence[Buffer]
     ) -> OfferedChunksReply:
         self.chunks_sent += len(Decoder().feed(b"".join(chunks)))
