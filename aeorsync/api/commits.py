@@ -47,7 +47,7 @@ from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
-from aeorsync.core.stored_responses import Answer, ResponseKey
+from aeorsync.core.stored_responses import RecordedResponse, ResponseKey
 from aeorsync.core.versions import Content, Kind, Vector, clamp_mtime
 from aeorsync.errors import (
     DECODE_ERRORS,
@@ -186,7 +186,7 @@ async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Respon
     return response
 
 
-async def _await_stored_response(node: Node, owner: bytes, name: str) -> Answer | None:
+async def _await_stored_response(node: Node, owner: bytes, name: str) -> RecordedResponse | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
     key = ResponseKey.derive(owner, name)
     await node.pending_requests.wait_until_finished(key.name)

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import quote
 
-from aeorsync.core.stored_responses import Answer
+from aeorsync.core.stored_responses import RecordedResponse
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.remote.messages import Request
 from aeorsync.remote.peer import PeerClient
@@ -27,7 +27,7 @@ _COPIED_HEADERS: Final = ("content-type", "etag", "cache-control")
 
 async def query_peers_for_response(
     remotes: Sequence[PeerClient], owner: bytes, name: str
-) -> tuple[Answer | None, str | None]:
+) -> tuple[RecordedResponse | None, str | None]:
     """Return the original response to a write, and the address of the peer that has it.
 
     Both are None if no peer has a response. ``owner`` is the 16 bytes that identify the client,
@@ -39,7 +39,7 @@ async def query_peers_for_response(
     return next((one for one in found if one[0] is not None), (None, None))
 
 
-async def _fetch_peer_response(remote: PeerClient, path: str) -> Answer | None:
+async def _fetch_peer_response(remote: PeerClient, path: str) -> RecordedResponse | None:
     try:
         return await _read_response(remote, Request("GET", path))
     except AeorError:  # the peer has no response, lacks this route, or is unreachable
@@ -48,7 +48,7 @@ async def _fetch_peer_response(remote: PeerClient, path: str) -> Answer | None:
         await remote.close()
 
 
-async def _read_response(remote: PeerClient, request: Request) -> Answer:
+async def _read_response(remote: PeerClient, request: Request) -> RecordedResponse:
     body = bytearray()
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as response:
@@ -61,7 +61,7 @@ async def _read_response(remote: PeerClient, request: Request) -> Answer:
             if len(body) > MAX_BLOBS_JSON:
                 raise BadRequestError(f"{remote.address} sent a stored response that is too large")
     with suppress(ValueError):
-        return Answer(0, bytes.fromhex(digest), response.status, fields, bytes(body))
+        return RecordedResponse(0, bytes.fromhex(digest), response.status, fields, bytes(body))
     raise BadRequestError(
         f"{remote.address} sent a stored response with an invalid request digest"
     )

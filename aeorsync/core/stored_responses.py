@@ -31,7 +31,7 @@ _PLAIN: Final = b"\0"
 _COMPRESSED: Final = b"\1"
 
 
-class Answer(msgspec.Struct, frozen=True, array_like=True):
+class RecordedResponse(msgspec.Struct, frozen=True, array_like=True):
     """The stored response to a write."""
 
     at_ms: int  # time of the response, in milliseconds since the Unix epoch
@@ -42,7 +42,7 @@ class Answer(msgspec.Struct, frozen=True, array_like=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Answer).decode
+_decode: Final = msgspec.msgpack.Decoder(RecordedResponse).decode
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class ResponseKey:
         both = blake3(owner + text.encode(), derive_key_context=_CONTEXT).digest(_NAME_SIZE + 32)
         return cls(both[:_NAME_SIZE], both[_NAME_SIZE:])
 
-    def encrypt(self, response: Answer, nonce: bytes) -> bytes:
+    def encrypt(self, response: RecordedResponse, nonce: bytes) -> bytes:
         """Encrypt a response into a record. ``nonce`` is `NONCE_SIZE` random bytes."""
         plain = _encode(response)
         if len(plain) < _COMPRESSION_THRESHOLD:
@@ -70,7 +70,7 @@ class ResponseKey:
             data = _COMPRESSED + zstandard.ZstdCompressor(1).compress(plain)
         return nonce + crypto_aead_chacha20poly1305_ietf_encrypt(data, None, nonce, self.key)
 
-    def decrypt(self, record: bytes, now_ms: int) -> Answer | None:
+    def decrypt(self, record: bytes, now_ms: int) -> RecordedResponse | None:
         """Decrypt the response in a record. Return None if it is damaged or expired."""
         try:
             nonce, sealed = record[:NONCE_SIZE], record[NONCE_SIZE:]

@@ -2,12 +2,12 @@
 
 import pytest
 
-from aeorsync.core.stored_responses import NONCE_SIZE, RETENTION_MS, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, RETENTION_MS, RecordedResponse, ResponseKey
 
 NOW = 1_700_000_000
 PLACE = ResponseKey.derive(bytes(16), "id")
-ANSWER = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body")
-LONG = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
+ANSWER = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body")
+LONG = RecordedResponse(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
 RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
     "b56d29f411e362bce08448a301a4f89ece4fb13546decc359786278b818da6a92828e260b7643d41f04327dec64f08"
 )

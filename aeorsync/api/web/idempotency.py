@@ -25,7 +25,7 @@ from starlette.types import Scope
 
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.write_responses import query_peers_for_response
-from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
@@ -175,17 +175,17 @@ class IdempotentRequest:
         }
         now_ms = self._node.wall.now_ms()
         body = bytes(response.body)
-        stored = Answer(now_ms, self._digest, response.status_code, fields, body)
+        stored = RecordedResponse(now_ms, self._digest, response.status_code, fields, body)
         return self._key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
 
-def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:
+def find_stored_response(node: Node, key: ResponseKey) -> RecordedResponse | None:
     """Return the response that this node stored under a key, or None. Blocking."""
     record = node.repository.store.answers([key.name]).get(key.name)
     return None if record is None else key.decrypt(record, node.wall.now_ms())
 
 
-def to_http_response(stored: Answer) -> Response:
+def to_http_response(stored: RecordedResponse) -> Response:
     """Convert a stored response to an HTTP response."""
     return Response(stored.body, stored.status, stored.fields)
 

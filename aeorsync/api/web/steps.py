@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from aeorsync.api.web.endpoint import Call
-from aeorsync.core.stored_responses import NONCE_SIZE, Answer, ResponseKey
+from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, ResponseKey
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import StoredResponse
@@ -45,7 +45,7 @@ class IdempotentSteps(Generic[T]):
         now_ms = call.node.wall.now_ms()
 
         def record(result: T) -> bytes:
-            stored = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
+            stored = RecordedResponse(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
             return key.encrypt(stored, randomness.token_bytes(NONCE_SIZE))
 
         to_store = StoredResponse(
