@@ -71,10 +71,10 @@ def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
         raise no_conflict(path)
     if visible.winner.id == version_id:
         raise ConflictError(f"{version_id} is the winning version of {path}; pick another instead")
-    given_up = next((loser for loser in visible.losers if loser.id == version_id), None)
-    if given_up is None:
+    discarded = next((loser for loser in visible.losers if loser.id == version_id), None)
+    if discarded is None:
         raise NotFoundError(f"{path} has no version {version_id} to discard")
-    left = [loser for loser in visible.losers if loser is not given_up]
+    left = [loser for loser in visible.losers if loser is not discarded]
     return keep_only_versions(draft, path, entry, [visible.winner, *left])
 
 
@@ -211,7 +211,7 @@ def undo(
     draft: Draft,
     path: TreePath,
     version_id: str,
-    settlement: ResolvedConflict,
+    resolved: ResolvedConflict,
     access: Access = EVERYTHING,
 ) -> tuple[Version, list[Copy]]:
     """Restore the conflict that a version resolved, and delete its conflict copies.
@@ -233,24 +233,24 @@ def undo(
     """
     key = to_key(path)
     entry = draft.entry(key)
-    heir = None if entry is None else entry.version(version_id)
-    if heir is None:
+    resolving_version = None if entry is None else entry.version(version_id)
+    if resolving_version is None:
         raise ConflictError(f"{path} was changed since then; nothing was changed")
-    if not heir.deleted and not any(is_same_state(heir, side) for side in settlement.sides):
-        draft.write_tombstones([tombstone_of(key, heir)])
+    if not resolving_version.deleted and not any(is_same_state(resolving_version, side) for side in resolved.sides):
+        draft.write_tombstones([tombstone_of(key, resolving_version)])
     _make_parent(draft, path)
-    context = Entry((heir,)).context
-    sides = sorted(settlement.sides, key=lambda side: side.rank)
+    context = Entry((resolving_version,)).context
+    sides = sorted(resolved.sides, key=lambda side: side.rank)
     back = [draft.write(path, state_of(side), context, side) for side in sides]
     draft.may_collide(path)
     visible = draft.live(path)
     shown = back[-1] if visible is None else visible.winner
-    return shown, list(_delete_copies(draft, settlement, access))
+    return shown, list(_delete_copies(draft, resolved, access))
 
 
-def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -> Iterator[Copy]:
+def _delete_copies(draft: Draft, resolved: ResolvedConflict, access: Access) -> Iterator[Copy]:
     """Delete the unchanged copies, and yield the others that are visible to the client."""
-    for path, version_id in settlement.copies:
+    for path, version_id in resolved.copies:
         visible = draft.live(path)
         if visible is None:
             continue
