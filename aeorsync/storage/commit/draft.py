@@ -358,17 +358,17 @@ class Draft:
             if record_key is not None and self.entry(record_key) is None:
                 self._set(record_key, Entry((self._create_version(state, ()),)), via=0)
 
-    def write_leading_tombstone(self, place: bytes, state: State) -> None:
+    def write_leading_tombstone(self, key: bytes, state: State) -> None:
         """Write a system tombstone that precedes the operation's edits in the feed.
 
         Because of this order, a peer's tombstone may already exist here without its edit. An
         existing tombstone is replaced, because the retention period starts now.
         """
-        existing = self.entry(place)
+        existing = self.entry(key)
         context = existing.context if existing else ()
         self._notice_copied_database(context)
-        self._aside.append(place)
-        self._set(place, Entry((self._create_version(state, context),)), via=0)
+        self._aside.append(key)
+        self._set(key, Entry((self._create_version(state, context),)), via=0)
 
     def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
         """Replace an entry, after storing the records needed to undo the replacement."""
@@ -496,24 +496,24 @@ class Draft:
             ),
         )
 
-    def take_over(self, apart: DetachedEdits, changed: Collection[bytes]) -> bool:
+    def take_over(self, detached: DetachedEdits, changed: Collection[bytes]) -> bool:
         """Adopt the edits of an operation that ran on another draft, on an earlier head.
 
         ``changed`` holds the keys that commits have changed since that head. Returns False if the
         operation depended on any of them and must run again.
         """
-        if apart.node != self.node or any(map(apart.relied_on, (*changed, *self._kept))):
+        if detached.node != self.node or any(map(detached.relied_on, (*changed, *self._kept))):
             return False
-        self._unsorted += apart.entries
-        self._replaced |= apart.replaced
+        self._unsorted += detached.entries
+        self._replaced |= detached.replaced
         # Copy, because the commit may be retried without the other edits of this attempt.
-        self._open, self._open_via = dict(apart.entries), dict(apart.via)
-        self._aside, self._taken = list(apart.aside), apart
-        self._asked, self._walked = set(apart.asked), set(apart.walked)
-        self._merged |= apart.merged
-        self._stamp = max(self._stamp, apart.stamp)
-        self.ended += apart.ended
-        self._open_free = [apart.ended[-1]]
+        self._open, self._open_via = dict(detached.entries), dict(detached.via)
+        self._aside, self._taken = list(detached.aside), detached
+        self._asked, self._walked = set(detached.asked), set(detached.walked)
+        self._merged |= detached.merged
+        self._stamp = max(self._stamp, detached.stamp)
+        self.ended += detached.ended
+        self._open_free = [detached.ended[-1]]
         return True
 
     # Committing
@@ -627,14 +627,14 @@ class ConflictMarks:
         above = key.rpartition(b"\0")[0]
         while above and above not in seen:
             seen.add(above)
-            sight = live_versions(self._draft.entry(above))
-            if sight is not None and sight.winner.kind != Kind.DIRECTORY:
-                self.found[above] = self._is_contested(above, sight)
+            visible = live_versions(self._draft.entry(above))
+            if visible is not None and visible.winner.kind != Kind.DIRECTORY:
+                self.found[above] = self._is_contested(above, visible)
             above = above.rpartition(b"\0")[0]
 
-    def _is_contested(self, key: bytes, sight: VisibleVersions) -> bool:
-        if not sight.is_live or sight.losers:
-            return sight.is_live
+    def _is_contested(self, key: bytes, visible: VisibleVersions) -> bool:
+        if not visible.is_live or visible.losers:
+            return visible.is_live
         # A fork records a deletion as a live entry (`GONE`), which may have others inside.
-        may_hold_entries = sight.winner.kind == Kind.DIRECTORY or is_system_key(key)
+        may_hold_entries = visible.winner.kind == Kind.DIRECTORY or is_system_key(key)
         return not may_hold_entries and self._draft.has_inside(key)
