@@ -109,8 +109,8 @@ def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone
         return
     for version in discarded_versions(before, after):
         yield tombstone_of(key, version)
-    for heir, sides in conflict_resolutions(before, after):
-        yield from tombstones_of_sides(key, heir, sides)
+    for successor, sides in conflict_resolutions(before, after):
+        yield from tombstones_of_sides(key, successor, sides)
 
 
 def tombstone_of(key: bytes, version: Version) -> Tombstone:
@@ -120,23 +120,23 @@ def tombstone_of(key: bytes, version: Version) -> Tombstone:
 
 
 def tombstones_of_sides(
-    key: bytes, heir: Version, sides: Sequence[Version]
+    key: bytes, successor: Version, sides: Sequence[Version]
 ) -> Iterator[Tombstone]:
-    """Yield the records that store the sides of a conflict resolved by ``heir``."""
+    """Yield the records that store the sides of a conflict resolved by ``successor``."""
     for side in sides:
-        name = f"{heir.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
+        name = f"{successor.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
         record_key = _record_key(SETTLED, key, name + ".deleted" * side.deleted)
         yield record_key, state_of(side, deleted=True, author=side.author)
 
 
-def tombstone_of_copy(key: bytes, heir: Version, path: TreePath, copy: Version) -> Tombstone:
-    """Return the record that locates a copy made when ``heir`` resolved a conflict."""
-    return _record_key(SETTLED, key, f"{heir.id}.{_COPY}{copy.id}"), _link_to(path)
+def tombstone_of_copy(key: bytes, successor: Version, path: TreePath, copy: Version) -> Tombstone:
+    """Return the record that locates a copy made when ``successor`` resolved a conflict."""
+    return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _link_to(path)
 
 
-def tombstone_of_name(key: bytes, heir: Version, former: Version) -> Tombstone:
-    """Return the record that identifies ``heir`` as a rewrite of ``former``."""
-    return _record_key(SETTLED, key, heir.id + _FORMER), _link_to(former.id)
+def tombstone_of_name(key: bytes, successor: Version, former: Version) -> Tombstone:
+    """Return the record that identifies ``successor`` as a rewrite of ``former``."""
+    return _record_key(SETTLED, key, successor.id + _FORMER), _link_to(former.id)
 
 
 def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
@@ -194,13 +194,13 @@ def sides_inside(
     """
     for record_key, data in kept_inside(view, SETTLED, path):
         key, _, name = record_key[len(SETTLED) :].rpartition(b"\0")
-        heir, _, rest = name.decode().partition(".")
+        successor, _, rest = name.decode().partition(".")
         side = _SIDE.match(rest)
         if side is None or side["deleted"]:
             continue
-        given_up_as = discarded_version_key(key, side["id"])
-        is_given_up = given_up_as is not None and view.entry(given_up_as) is not None
-        version_id = side["id"] if is_given_up else heir
+        discarded_key = discarded_version_key(key, side["id"])
+        is_discarded = discarded_key is not None and view.entry(discarded_key) is not None
+        version_id = side["id"] if is_discarded else successor
         if _ID.match(version_id):
             tombstone = visible_versions(decode_entry(data)).winner
             version = alive_as(as_named(tombstone, side), version_id)
@@ -236,9 +236,9 @@ def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConf
     """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
     for name, tombstone in _list_path_records(view, SETTLED, path):
-        heir, _, rest = name.partition(".")
+        successor, _, rest = name.partition(".")
         side = _SIDE.match(rest)
-        if heir != version_id:
+        if successor != version_id:
             continue
         if side is not None:
             count = int(side["count"], 16)
