@@ -81,13 +81,13 @@ MAX_BASE: Final = 1 << 20
 _MAX_BASES: Final = 10_000
 
 
-def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
+def keep_replaced(draft: Draft, retention_s: Callable[[TreePath], int]) -> None:
     """Retain the versions that this operation replaces, or that a peer did not retain.
 
     Also records when the new states arrived. The versions that a long operation replaces were
     already retained before its edits were adopted.
 
-    ``keeps_s`` returns the retention period in seconds for the replaced versions of a path.
+    ``retention_s`` returns the retention period in seconds for the replaced versions of a path.
     """
     arrivals = ArrivalRecorder(
         draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b"")
@@ -96,7 +96,7 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
         if is_system_key(key) or (before is not None and is_purged(before, after)):
             continue
         for version in () if before is None else _to_keep(draft, key, before, after):
-            if keeps_s(from_key(key)):
+            if retention_s(from_key(key)):
                 keep(draft, key, version)
         if key not in draft.told:
             arrivals.note(key, before, after)
@@ -129,26 +129,26 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
     return (
         record_key is not None
         and any(
-            _is_made_from(heir, version)
-            and draft.now_ms - heir.updated < HOUR_MS
+            _is_made_from(successor, version)
+            and draft.now_ms - successor.updated < HOUR_MS
             and (
-                heir.updated - version.updated >= SHORTEST_MS
+                successor.updated - version.updated >= SHORTEST_MS
                 or not _is_in_burst(draft, key, version)
             )
-            for heir in after.versions
+            for successor in after.versions
         )
         and draft.entry(record_key) is None
     )
 
 
-def _is_made_from(heir: Version, version: Version) -> bool:
-    """Whether ``heir`` directly follows ``version``.
+def _is_made_from(successor: Version, version: Version) -> bool:
+    """Whether ``successor`` directly follows ``version``.
 
     A node that never had ``version`` records no base.
     """
-    if heir.base or heir.deleted:
-        return heir.base == version.content.hash
-    return heir.vector == version.context
+    if successor.base or successor.deleted:
+        return successor.base == version.content.hash
+    return successor.vector == version.context
 
 
 def keep(draft: Draft, key: bytes, version: Version) -> None:
