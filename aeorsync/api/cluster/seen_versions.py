@@ -176,7 +176,7 @@ def _confirmed_deletions(
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
         records, found = Confirmations(view), _deletions(node, view, versions, access)
-        return sorted({text for text, key, one in found if records.has(key, one.dot)})
+        return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
 
 
 async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:

@@ -48,7 +48,7 @@ class Confirmations:
     def __init__(self, view: View) -> None:
         self._tombstones = KeyFinder(view.head.graves, view.cache.read)
 
-    def has(self, key: bytes, deletion: Dot) -> bool:
+    def is_confirmed(self, key: bytes, deletion: Dot) -> bool:
         """Whether a deletion of a path was confirmed."""
         start = range_records.record_key(_KIND, range_records.directory_of(key), deletion)
         ranges = range_records.next_ranges(self._tombstones, start)
