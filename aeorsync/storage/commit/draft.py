@@ -51,7 +51,7 @@ class Edit(msgspec.Struct, frozen=True, gc=False):
     was: int  # kind before, see `Change`
     now: int  # kind after
     is_live: bool
-    has_turned: bool  # whether an existing entry changed between live and deleted
+    liveness_changed: bool  # whether an existing entry changed between live and deleted
 
 
 class DetachedEdits(msgspec.Struct, frozen=True):
@@ -534,7 +534,7 @@ class Draft:
                     continue
             home, other = (visible, tombstones) if edit.is_live else (tombstones, visible)
             home[key] = edit.data
-            if edit.has_turned:
+            if edit.liveness_changed:
                 other[key] = None
             seq = before.seq + len(changes) + 1
             changes.append(Change(seq, key, edit.was, edit.now, self._kept_via[key]))
