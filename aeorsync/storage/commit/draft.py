@@ -60,7 +60,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     entries: dict[bytes, Entry]
     via: dict[bytes, int]  # the source of each edit; see `Change.via`
     replaced: dict[bytes, Entry | None]  # the entries before the edits
-    asked: set[bytes]  # the keys that the operation read
+    read_keys: set[bytes]  # the keys that the operation read
     walked: set[bytes]  # the keys whose subtrees it read or checked for entries
     merged: set[bytes]  # the keys that may now be both a file and a folder
     aside: list[bytes]  # see `Draft.write_leading_tombstone`
@@ -75,7 +75,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
 
     def relied_on(self, key: bytes) -> bool:
         """Whether a change to this key could have altered the result of the operation."""
-        if key in self.asked:
+        if key in self.read_keys:
             return True
         while key not in self.walked:
             if not key:
@@ -479,7 +479,7 @@ class Draft:
             entries=self._open,
             via=self._open_via,
             replaced=self._replaced,
-            asked=self._asked,
+            read_keys=self._asked,
             walked=self._walked,
             merged=self._merged,
             aside=self._aside,
@@ -509,7 +509,7 @@ class Draft:
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
         self._aside, self._taken = list(detached.aside), detached
-        self._asked, self._walked = set(detached.asked), set(detached.walked)
+        self._asked, self._walked = set(detached.read_keys), set(detached.walked)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
         self.ended += detached.ended
