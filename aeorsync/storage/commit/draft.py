@@ -61,7 +61,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     via: dict[bytes, int]  # the source of each edit; see `Change.via`
     replaced: dict[bytes, Entry | None]  # the entries before the edits
     read_keys: set[bytes]  # the keys that the operation read
-    walked: set[bytes]  # the keys whose subtrees it read or checked for entries
+    read_subtrees: set[bytes]  # the keys whose subtrees it read or checked for entries
     merged: set[bytes]  # the keys that may now be both a file and a folder
     aside: list[bytes]  # see `Draft.write_leading_tombstone`
     node: int
@@ -77,7 +77,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
         """Whether a change to this key could have altered the result of the operation."""
         if key in self.read_keys:
             return True
-        while key not in self.walked:
+        while key not in self.read_subtrees:
             if not key:
                 return False
             key = key.rpartition(b"\0")[0]
@@ -480,7 +480,7 @@ class Draft:
             via=self._open_via,
             replaced=self._replaced,
             read_keys=self._asked,
-            walked=self._walked,
+            read_subtrees=self._walked,
             merged=self._merged,
             aside=self._aside,
             node=self.node,
@@ -509,7 +509,7 @@ class Draft:
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
         self._aside, self._taken = list(detached.aside), detached
-        self._asked, self._walked = set(detached.read_keys), set(detached.walked)
+        self._asked, self._walked = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
         self.ended += detached.ended
