@@ -63,7 +63,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     read_keys: set[bytes]  # the keys that the operation read
     read_subtrees: set[bytes]  # the keys whose subtrees it read or checked for entries
     merged: set[bytes]  # the keys that may now be both a file and a folder
-    aside: list[bytes]  # see `Draft.write_leading_tombstone`
+    leading_tombstones: list[bytes]  # see `Draft.write_leading_tombstone`
     node: int
     stamp: int  # the latest stamp that it issued
     ended: tuple[Dot, ...]  # the last dots of its incarnations
@@ -482,7 +482,7 @@ class Draft:
             read_keys=self._asked,
             read_subtrees=self._walked,
             merged=self._merged,
-            aside=self._aside,
+            leading_tombstones=self._aside,
             node=self.node,
             stamp=self._stamp,
             ended=(*self.ended, self.last_dot),
@@ -508,7 +508,7 @@ class Draft:
         self._replaced |= detached.replaced
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
-        self._aside, self._taken = list(detached.aside), detached
+        self._aside, self._taken = list(detached.leading_tombstones), detached
         self._asked, self._walked = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
