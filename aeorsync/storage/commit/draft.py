@@ -73,7 +73,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     live_leaves: dict[bytes, merkle.Leaf]
     dead_leaves: dict[bytes, merkle.Leaf]  # likewise for its tombstones
 
-    def relied_on(self, key: bytes) -> bool:
+    def depends_on(self, key: bytes) -> bool:
         """Whether a change to this key could have altered the result of the operation."""
         if key in self.read_keys:
             return True
@@ -502,7 +502,7 @@ class Draft:
         ``changed`` holds the keys that commits have changed since that head. Returns False if the
         operation depended on any of them and must run again.
         """
-        if detached.node != self.node or any(map(detached.relied_on, (*changed, *self._kept))):
+        if detached.node != self.node or any(map(detached.depends_on, (*changed, *self._kept))):
             return False
         self._unsorted += detached.entries
         self._replaced |= detached.replaced
