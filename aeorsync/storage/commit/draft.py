@@ -106,7 +106,7 @@ class Draft:
         self._kept_via: dict[bytes, int] = {}
         self._open: dict[bytes, Entry] = {}
         self._open_via: dict[bytes, int] = {}
-        self._asked: set[bytes] = set()
+        self._read_keys: set[bytes] = set()
         self._walked: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
@@ -135,7 +135,7 @@ class Draft:
         """Start an operation of an author, see `core.dots`."""
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
-        self._asked, self._walked = set(), set()
+        self._read_keys, self._walked = set(), set()
         self.told, self._aside, self._taken = set(), [], None
         self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
@@ -189,7 +189,7 @@ class Draft:
 
     def entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key, live or deleted, with this draft's edits."""
-        self._asked.add(key)
+        self._read_keys.add(key)
         return self._open.get(key) or self._kept.get(key) or self._before(key)
 
     def _before(self, key: bytes) -> Entry | None:
@@ -226,7 +226,7 @@ class Draft:
 
     def is_free(self, key: bytes) -> bool:
         """Whether a key has no entry, not even a tombstone, and nothing live below it."""
-        self._asked.add(key)
+        self._read_keys.add(key)
         self._walked.add(key)
         if is_within(self._first_edited(key), key):
             return self.entry(key) is None and not self.has_inside(key)
@@ -286,7 +286,7 @@ class Draft:
 
     def list_prior_contents(self) -> set[Content]:
         """Return the live contents, before this operation, of the entries that it has read."""
-        entries = (self._kept.get(key) or self._before(key) for key in self._asked)
+        entries = (self._kept.get(key) or self._before(key) for key in self._read_keys)
         versions = (version for entry in entries if entry for version in entry.versions)
         return {version.content for version in versions if not version.deleted}
 
@@ -479,7 +479,7 @@ class Draft:
             entries=self._open,
             via=self._open_via,
             replaced=self._replaced,
-            read_keys=self._asked,
+            read_keys=self._read_keys,
             read_subtrees=self._walked,
             merged=self._merged,
             leading_tombstones=self._aside,
@@ -509,7 +509,7 @@ class Draft:
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
         self._aside, self._taken = list(detached.leading_tombstones), detached
-        self._asked, self._walked = set(detached.read_keys), set(detached.read_subtrees)
+        self._read_keys, self._walked = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
         self.ended += detached.ended
