@@ -107,7 +107,7 @@ class Draft:
         self._open: dict[bytes, Entry] = {}
         self._open_via: dict[bytes, int] = {}
         self._read_keys: set[bytes] = set()
-        self._walked: set[bytes] = set()  # keys whose subtrees the operation depends on
+        self._read_subtrees: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
         self._mark = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
@@ -135,7 +135,7 @@ class Draft:
         """Start an operation of an author, see `core.dots`."""
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
-        self._read_keys, self._walked = set(), set()
+        self._read_keys, self._read_subtrees = set(), set()
         self.told, self._aside, self._taken = set(), [], None
         self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
@@ -210,7 +210,7 @@ class Draft:
 
     def inside(self, path: TreePath) -> list[bytes]:
         """Return the keys of all live entries below a path, in tree order."""
-        self._walked.add(to_key(path))
+        self._read_subtrees.add(to_key(path))
         keys = {key for key, _ in self.view.walk(path, system=True)}
         for key, is_live in self._edited_inside(to_key(path)):
             (keys.add if is_live else keys.discard)(key)
@@ -218,7 +218,7 @@ class Draft:
 
     def has_inside(self, key: bytes) -> bool:
         """Whether anything is live below a key."""
-        self._walked.add(key)
+        self._read_subtrees.add(key)
         start, _ = below(key)
         if not is_within(self._first_edited(start), key):
             return is_within(self._live.first(start), key)
@@ -227,7 +227,7 @@ class Draft:
     def is_free(self, key: bytes) -> bool:
         """Whether a key has no entry, not even a tombstone, and nothing live below it."""
         self._read_keys.add(key)
-        self._walked.add(key)
+        self._read_subtrees.add(key)
         if is_within(self._first_edited(key), key):
             return self.entry(key) is None and not self.has_inside(key)
         return not is_within(self._live.first(key), key) and self._before(key) is None
@@ -480,7 +480,7 @@ class Draft:
             via=self._open_via,
             replaced=self._replaced,
             read_keys=self._read_keys,
-            read_subtrees=self._walked,
+            read_subtrees=self._read_subtrees,
             merged=self._merged,
             leading_tombstones=self._aside,
             node=self.node,
@@ -509,7 +509,7 @@ class Draft:
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
         self._aside, self._taken = list(detached.leading_tombstones), detached
-        self._read_keys, self._walked = set(detached.read_keys), set(detached.read_subtrees)
+        self._read_keys, self._read_subtrees = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
         self.ended += detached.ended
