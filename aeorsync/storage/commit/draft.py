@@ -115,7 +115,7 @@ class Draft:
         # Last dots of incarnations that other long operations may continue after this commit.
         self.free: list[Dot] = []
         self._open_free: list[Dot] = []
-        self._aside: list[bytes] = []
+        self._leading_tombstones: list[bytes] = []
         self._taken: DetachedEdits | None = None  # edits adopted by the current operation
         self._ready: dict[bytes, Edit] = {}
         self._live_leaves: dict[bytes, merkle.Leaf] = {}
@@ -136,7 +136,7 @@ class Draft:
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
         self._read_keys, self._read_subtrees = set(), set()
-        self.told, self._aside, self._taken = set(), [], None
+        self.told, self._leading_tombstones, self._taken = set(), [], None
         self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
     def keep(self) -> None:
@@ -144,7 +144,7 @@ class Draft:
         self.operations += 1
         # These records go first in the feed. Otherwise a peer could receive a page of edits
         # without them and store the replaced versions again.
-        self._kept.update({record_key: self._open[record_key] for record_key in self._aside})
+        self._kept.update({record_key: self._open[record_key] for record_key in self._leading_tombstones})
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
         self._forgotten |= self._open_forgotten
@@ -367,7 +367,7 @@ class Draft:
         existing = self.entry(key)
         context = existing.context if existing else ()
         self._notice_copied_database(context)
-        self._aside.append(key)
+        self._leading_tombstones.append(key)
         self._set(key, Entry((self._create_version(state, context),)), via=0)
 
     def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
@@ -482,7 +482,7 @@ class Draft:
             read_keys=self._read_keys,
             read_subtrees=self._read_subtrees,
             merged=self._merged,
-            leading_tombstones=self._aside,
+            leading_tombstones=self._leading_tombstones,
             node=self.node,
             stamp=self._stamp,
             ended=(*self.ended, self.last_dot),
@@ -508,7 +508,7 @@ class Draft:
         self._replaced |= detached.replaced
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
-        self._aside, self._taken = list(detached.leading_tombstones), detached
+        self._leading_tombstones, self._taken = list(detached.leading_tombstones), detached
         self._read_keys, self._read_subtrees = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
