@@ -116,7 +116,7 @@ class Draft:
         self.free: list[Dot] = []
         self._open_free: list[Dot] = []
         self._leading_tombstones: list[bytes] = []
-        self._taken: DetachedEdits | None = None  # edits adopted by the current operation
+        self._adopted: DetachedEdits | None = None  # edits adopted by the current operation
         self._ready: dict[bytes, Edit] = {}
         self._live_leaves: dict[bytes, merkle.Leaf] = {}
         self._dead_leaves: dict[bytes, merkle.Leaf] = {}
@@ -136,7 +136,7 @@ class Draft:
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
         self._read_keys, self._read_subtrees = set(), set()
-        self.told, self._leading_tombstones, self._taken = set(), [], None
+        self.told, self._leading_tombstones, self._adopted = set(), [], None
         self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
     def keep(self) -> None:
@@ -150,11 +150,11 @@ class Draft:
         self._forgotten |= self._open_forgotten
         self.free += self._open_free
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
-        if self._taken is not None:
-            self._ready |= self._taken.edits
-            self._conflicts |= self._taken.conflicts
-            self._live_leaves |= self._taken.live_leaves
-            self._dead_leaves |= self._taken.dead_leaves
+        if self._adopted is not None:
+            self._ready |= self._adopted.edits
+            self._conflicts |= self._adopted.conflicts
+            self._live_leaves |= self._adopted.live_leaves
+            self._dead_leaves |= self._adopted.dead_leaves
 
     def undo(self) -> None:
         """End an operation and discard its edits and dots."""
@@ -268,8 +268,8 @@ class Draft:
         all.
         """
         rest, fresh = iter(self._open.items()), []
-        if taken is not None and self._taken is not None:
-            entries = self._taken.entries
+        if taken is not None and self._adopted is not None:
+            entries = self._adopted.entries
             first = islice(rest, max(0, len(entries) - taken))
             fresh = [one for one in first if entries.get(one[0]) is not one[1]]
         for key, entry in (*fresh, *rest):
@@ -508,7 +508,7 @@ class Draft:
         self._replaced |= detached.replaced
         # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
-        self._leading_tombstones, self._taken = list(detached.leading_tombstones), detached
+        self._leading_tombstones, self._adopted = list(detached.leading_tombstones), detached
         self._read_keys, self._read_subtrees = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
