@@ -110,7 +110,7 @@ class Draft:
         self._read_subtrees: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
-        self._mark = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
+        self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
         self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations that other long operations may continue after this commit.
         self.free: list[Dot] = []
@@ -137,7 +137,7 @@ class Draft:
         self.author, self._open_forgotten, self._open_free = author, set(), []
         self._read_keys, self._read_subtrees = set(), set()
         self.told, self._leading_tombstones, self._adopted = set(), [], None
-        self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
+        self._undo_point = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
     def keep(self) -> None:
         """End an operation and keep its edits."""
@@ -159,7 +159,7 @@ class Draft:
     def undo(self) -> None:
         """End an operation and discard its edits and dots."""
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
-        self.node, (self._incarnation, self._n), self.owns_incarnation, ended = self._mark
+        self.node, (self._incarnation, self._n), self.owns_incarnation, ended = self._undo_point
         del self.ended[ended:]
 
     @property
