@@ -612,7 +612,7 @@ class _CommitOperation:
             return None
         if self.draft.operations != 1:
             return None  # the commit also contains changes of other clients
-        made = self.draft.made
+        made = self.draft.built_commit
         if made is None:
             return self.request.since_root_hash or "", ()
         wanted = {to_key(TreePath(done.path)): False for done in reply.deletes}

@@ -129,7 +129,7 @@ class Draft:
         self.author = dots.NO_AUTHOR  # author of the current operation, see `core.dots`
         self.operations = 0  # number of operations kept
         # The commit that `commit` returned; None before that, and when nothing changed.
-        self.made: Commit | None = None
+        self.built_commit: Commit | None = None
 
     def begin(self, author: int = dots.NO_AUTHOR) -> None:
         """Start an operation of an author, see `core.dots`."""
@@ -555,7 +555,7 @@ class Draft:
             n=self._n,
             node=self.node,
         )
-        self.made = Commit(
+        self.built_commit = Commit(
             before=before,
             after=after,
             nodes={**live.made, **dead.made},
@@ -563,7 +563,7 @@ class Draft:
             changes=changes,
             conflicts=self._conflicts | marks.found,
         )
-        return self.made
+        return self.built_commit
 
     def _build_edit(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
         """Return the `Edit` for a new entry, or None if the entry is unchanged."""
