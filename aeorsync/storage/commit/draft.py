@@ -113,7 +113,7 @@ class Draft:
         self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
         self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations that other long operations may continue after this commit.
-        self.free: list[Dot] = []
+        self.reusable_dots: list[Dot] = []
         self._open_free: list[Dot] = []
         self._leading_tombstones: list[bytes] = []
         self._adopted: DetachedEdits | None = None  # edits adopted by the current operation
@@ -148,7 +148,7 @@ class Draft:
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
         self._forgotten |= self._open_forgotten
-        self.free += self._open_free
+        self.reusable_dots += self._open_free
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
         if self._adopted is not None:
             self._ready |= self._adopted.edits

@@ -153,7 +153,7 @@ class Writer:
         self._bases = ConflictBases(self.sweep_guard.touch)
         self._keeps_versions_s = keeps_versions_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
-        self._free: list[Dot] = []  # see `Draft.free`
+        self._free: list[Dot] = []  # see `Draft.reusable_dots`
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
         self._listeners: list[Callable[[Committed], None]] = []
         self._followers: list[tuple[tuple[bytes, ...], Follower]] = []
@@ -406,7 +406,7 @@ class Writer:
             # The clock has gone far back: it was far ahead before, or is far behind now.
             AHEAD.write(self._store, value=True)
         self._cache.forget(self._store.commit(commit))
-        self._free += draft.free
+        self._free += draft.reusable_dots
         if commit.changes:
             seconds = self._wall.monotonic() - began
             self._notify(Committed(commit.after, tuple(commit.changes), seconds))
