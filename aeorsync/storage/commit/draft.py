@@ -111,7 +111,7 @@ class Draft:
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
         self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
-        self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
+        self.ended_dots: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations that other long operations may continue after this commit.
         self.reusable_dots: list[Dot] = []
         self._open_free: list[Dot] = []
@@ -137,7 +137,7 @@ class Draft:
         self.author, self._open_forgotten, self._open_free = author, set(), []
         self._read_keys, self._read_subtrees = set(), set()
         self.told, self._leading_tombstones, self._adopted = set(), [], None
-        self._undo_point = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
+        self._undo_point = self.node, self.last_dot, self.owns_incarnation, len(self.ended_dots)
 
     def keep(self) -> None:
         """End an operation and keep its edits."""
@@ -160,7 +160,7 @@ class Draft:
         """End an operation and discard its edits and dots."""
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
         self.node, (self._incarnation, self._n), self.owns_incarnation, ended = self._undo_point
-        del self.ended[ended:]
+        del self.ended_dots[ended:]
 
     @property
     def last_dot(self) -> Dot:
@@ -434,7 +434,7 @@ class Draft:
 
     def _renew_incarnation(self) -> None:
         if self._n:
-            self.ended.append(self.last_dot)
+            self.ended_dots.append(self.last_dot)
         self._incarnation, self._n = new_incarnation(), 0
         self.owns_incarnation = True
 
@@ -485,7 +485,7 @@ class Draft:
             leading_tombstones=self._leading_tombstones,
             node=self.node,
             stamp=self._stamp,
-            ended=(*self.ended, self.last_dot),
+            ended=(*self.ended_dots, self.last_dot),
             edits=edits,
             conflicts=marks.found,
             live_leaves=merkle.precompute_leaves(
@@ -512,7 +512,7 @@ class Draft:
         self._read_keys, self._read_subtrees = set(detached.read_keys), set(detached.read_subtrees)
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
-        self.ended += detached.ended
+        self.ended_dots += detached.ended
         self._open_free = [detached.ended[-1]]
         return True
 

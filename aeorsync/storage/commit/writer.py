@@ -400,8 +400,8 @@ class Writer:
         if commit is None:
             self._store.flush()
             return results
-        if draft.ended:
-            self.knowledge.end(draft.ended)
+        if draft.ended_dots:
+            self.knowledge.end(draft.ended_dots)
         if commit.after.stamp < head.stamp:
             # The clock has gone far back: it was far ahead before, or is far behind now.
             AHEAD.write(self._store, value=True)
