@@ -1,6 +1,6 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
-The writer thread calls `begin` and runs an operation on the draft. It then calls `keep` if the
+The writer thread calls `begin` and runs an operation on the draft. It then calls `keep_operation` if the
 operation succeeded, or `undo` if it failed. Each operation sees the edits of the earlier
 successful operations. A draft never writes to the store.
 """
@@ -139,7 +139,7 @@ class Draft:
         self.told, self._leading_tombstones, self._adopted = set(), [], None
         self._undo_point = self.node, self.last_dot, self.owns_incarnation, len(self.ended_dots)
 
-    def keep(self) -> None:
+    def keep_operation(self) -> None:
         """End an operation and keep its edits."""
         self.operations += 1
         # These records go first in the feed. Otherwise a peer could receive a page of edits

@@ -443,7 +443,7 @@ class Writer:
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
             draft.undo()
             return None, error
-        draft.keep()
+        draft.keep_operation()
         return value, None
 
 

@@ -108,7 +108,7 @@ def test_operation_that_failed_in_preparation_is_retried_at_commit(node: Reposit
 def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
     first(draft)
     for operation in others:
-        draft.keep()
+        draft.keep_operation()
         draft.begin()
         operation(draft)
 

@@ -128,7 +128,7 @@ DEFECTS: dict[str, Defect] = {
         "aeorsync.storage.repository.Repository.has_given_out", lambda _, __, ___: True
     ),
     "promotes a fork over what came since": _patched(forks, "_promote_one", lambda *_: False),
-    "keeps what a failed operation did": _patched(Draft, "undo", Draft.keep),
+    "keeps what a failed operation did": _patched(Draft, "undo", Draft.keep_operation),
     "hides what a deletion met": _patched(
         merge, "_began_after", lambda newer, older: older.deleted and not newer.deleted
     ),
