@@ -1,7 +1,7 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
 The writer thread calls `begin` and runs an operation on the draft. It then calls `keep_operation` if the
-operation succeeded, or `undo` if it failed. Each operation sees the edits of the earlier
+operation succeeded, or `undo_operation` if it failed. Each operation sees the edits of the earlier
 successful operations. A draft never writes to the store.
 """
 
@@ -110,7 +110,7 @@ class Draft:
         self._read_subtrees: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
-        self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
+        self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo_operation`
         self.ended_dots: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations that other long operations may continue after this commit.
         self.reusable_dots: list[Dot] = []
@@ -156,7 +156,7 @@ class Draft:
             self._live_leaves |= self._adopted.live_leaves
             self._dead_leaves |= self._adopted.dead_leaves
 
-    def undo(self) -> None:
+    def undo_operation(self) -> None:
         """End an operation and discard its edits and dots."""
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
         self.node, (self._incarnation, self._n), self.owns_incarnation, ended = self._undo_point

@@ -441,7 +441,7 @@ class Writer:
             if by.answer is not None:
                 answers[by.answer.name] = by.answer.record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
-            draft.undo()
+            draft.undo_operation()
             return None, error
         draft.keep_operation()
         return value, None
