@@ -60,7 +60,7 @@ def _take_new_id(repository: Repository) -> None:
 
     def operation(draft: Draft) -> None:
         policies.add_writer(draft, new, like=old)
-        draft.rename_node(new)
+        draft.set_node_id(new)
 
     repository.commit(operation, alone=True).result()
 

@@ -172,7 +172,7 @@ class Draft:
         """The time of the latest stamp, in milliseconds since the Unix epoch."""
         return hlc.wall_ms(self._stamp)
 
-    def rename_node(self, node_id: int) -> None:
+    def set_node_id(self, node_id: int) -> None:
         """Give this node another id."""
         self.node = node_id
 
