@@ -244,7 +244,7 @@ async def restore_at(
 
     def operation(draft: Draft) -> tuple[list[PathDifference], int]:
         require(draft)
-        before = draft.begin_ms() - 1
+        before = draft.start_new_millisecond() - 1
         return restore_moment(draft, path, when_ms, access, absent, around), before
 
     def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:

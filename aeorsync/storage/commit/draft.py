@@ -176,7 +176,7 @@ class Draft:
         """Give this node another id."""
         self.node = node_id
 
-    def begin_ms(self) -> int:
+    def start_new_millisecond(self) -> int:
         """Make later writes use a later millisecond than all earlier ones, and return it."""
         self._stamp |= hlc.make_stamp(1) - 1
         return hlc.wall_ms(hlc.next_stamp(self._stamp, self.now_ms))

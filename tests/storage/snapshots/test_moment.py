@@ -49,7 +49,7 @@ def go_back(
     """Restore a path. Return the differences and the time just before the restore."""
 
     def operation(draft):
-        before = draft.begin_ms() - 1
+        before = draft.start_new_millisecond() - 1
         return restore_moment(draft, parse(path), when_ms, access), before
 
     return node.commit(operation, alone=True).result(30)
