@@ -72,7 +72,7 @@ def adopt(draft: Draft, finding: ReportedState) -> AdoptionResult:
     _make_parents(draft, finding.path)
     state = _state(draft, finding, entry, context)
     version = draft.write(finding.path, state, context)
-    draft.may_collide(finding.path)
+    draft.mark_possible_collision(finding.path)
     seen = union(version.vector, (version.dot,))
     return AdoptionResult(
         KnownState(finding.kind, finding.mark, seen),

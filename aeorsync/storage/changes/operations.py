@@ -325,7 +325,7 @@ def move_entries(
         _move_entry(draft, move, seen if move.source == path else None)
         if has_hidden or is_inside(following, move.source):
             # A path that was both a file and a folder is also both at the destination.
-            draft.may_collide(move.target)
+            draft.mark_possible_collision(move.target)
     return _kind(visible), moves
 
 

@@ -242,7 +242,7 @@ def undo(
     context = Entry((resolving_version,)).context
     sides = sorted(resolved.sides, key=lambda side: side.rank)
     back = [draft.write(path, state_of(side), context, side) for side in sides]
-    draft.may_collide(path)
+    draft.mark_possible_collision(path)
     visible = draft.live(path)
     shown = back[-1] if visible is None else visible.winner
     return shown, list(_delete_copies(draft, resolved, access))

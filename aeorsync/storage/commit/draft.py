@@ -181,7 +181,7 @@ class Draft:
         self._stamp |= hlc.make_stamp(1) - 1
         return hlc.wall_ms(hlc.next_stamp(self._stamp, self.now_ms))
 
-    def may_collide(self, path: TreePath) -> None:
+    def mark_possible_collision(self, path: TreePath) -> None:
         """Make `commit` check whether a path is now both a file and a folder."""
         self._merged.add(to_key(path))
 

@@ -187,7 +187,7 @@ class ForkDraft(Draft):
     def write_tombstones(self, tombstones: Iterable[Tombstone]) -> None:
         """Do nothing: a fork does not track former version names, so it cannot delete by them."""
 
-    def may_collide(self, path: TreePath) -> None:
+    def mark_possible_collision(self, path: TreePath) -> None:
         """Do nothing: a fork does not track name conflicts between a file and a folder."""
 
     def _set(self, key: bytes, entry: Entry, via: int) -> None:
@@ -280,7 +280,7 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
         context, edited = Entry(tuple(old for old in inherited if old not in unseen)).context, b""
     for version in sides:
         draft.write(path, state_of(version, base=edited), context)
-    draft.may_collide(path)
+    draft.mark_possible_collision(path)
     return True
 
 

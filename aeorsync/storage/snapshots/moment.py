@@ -387,7 +387,7 @@ def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: b
     for version in reversed(then.versions):
         state = state_of(version, base=restored_base(entry, then.versions))
         draft.write(path, state, () if entry is None else entry.context)
-    draft.may_collide(path)
+    draft.mark_possible_collision(path)
 
 
 def _remove(draft: Draft, then: PathDifference, access: Access, when_ms: int) -> None:

@@ -198,7 +198,7 @@ def _apply_plan(
                 draft.write(
                     from_key(key), state_of(version, base=restored_base(entry, versions)), context
                 )
-            draft.may_collide(from_key(key))
+            draft.mark_possible_collision(from_key(key))
         elif entry is not None:
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
