@@ -190,9 +190,9 @@ class Draft:
     def entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key, live or deleted, with this draft's edits."""
         self._read_keys.add(key)
-        return self._open.get(key) or self._kept.get(key) or self._before(key)
+        return self._open.get(key) or self._kept.get(key) or self._original_entry(key)
 
-    def _before(self, key: bytes) -> Entry | None:
+    def _original_entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key without any edits; cached, since each is read often."""
         if key in self._replaced:
             return self._replaced[key]
@@ -230,7 +230,7 @@ class Draft:
         self._read_subtrees.add(key)
         if is_within(self._first_edited(key), key):
             return self.entry(key) is None and not self.has_inside(key)
-        return not is_within(self._live.first(key), key) and self._before(key) is None
+        return not is_within(self._live.first(key), key) and self._original_entry(key) is None
 
     @property
     def _order(self) -> list[bytes]:
@@ -273,7 +273,7 @@ class Draft:
             first = islice(rest, max(0, len(entries) - taken))
             fresh = [one for one in first if entries.get(one[0]) is not one[1]]
         for key, entry in (*fresh, *rest):
-            yield key, self._kept.get(key) or self._before(key), entry
+            yield key, self._kept.get(key) or self._original_entry(key), entry
 
     @property
     def edited(self) -> Collection[bytes]:
@@ -286,7 +286,7 @@ class Draft:
 
     def list_prior_contents(self) -> set[Content]:
         """Return the live contents, before this operation, of the entries that it has read."""
-        entries = (self._kept.get(key) or self._before(key) for key in self._read_keys)
+        entries = (self._kept.get(key) or self._original_entry(key) for key in self._read_keys)
         versions = (version for entry in entries if entry for version in entry.versions)
         return {version.content for version in versions if not version.deleted}
 
@@ -417,7 +417,7 @@ class Draft:
     def _set(self, key: bytes, entry: Entry, via: int) -> None:
         if key not in self._open and key not in self._kept:
             self._unsorted.append(key)
-            self._replaced[key] = self._before(key)
+            self._replaced[key] = self._original_entry(key)
         self._open[key] = entry
         self._open_via[key] = via
 
@@ -567,7 +567,7 @@ class Draft:
 
     def _build_edit(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
         """Return the `Edit` for a new entry, or None if the entry is unchanged."""
-        old = self._before(key)
+        old = self._original_entry(key)
         if old == entry:
             return None
         was, now = None if old is None else visible_versions(old), visible_versions(entry)

@@ -264,7 +264,7 @@ class Node:
         def run(draft: Draft) -> object:
             result = operation(draft)
             for key, entry in draft._open.items():
-                before = draft._kept.get(key) or draft._before(key)
+                before = draft._kept.get(key) or draft._original_entry(key)
                 was = {v.dot for v in before.versions} if before is not None else set()
                 for version in entry.versions:
                     if version.dot in was or version.dot in history.known:
