@@ -253,7 +253,7 @@ class _Transfer:
     ) -> None:
         """Record what the client knows of the new paths; ``before`` is what was at the top one."""
         moved = {TreePath(self.to + one.path[len(self.path) :]): one for one in sources}
-        for to in (self.to, *map(from_key, draft.inside(self.to))):
+        for to in (self.to, *map(from_key, draft.keys_inside(self.to))):
             source = moved.get(to)
             if source is None and to != self.to and not client.has_record(to):
                 continue

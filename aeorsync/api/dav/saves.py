@@ -141,7 +141,7 @@ class Client:
 
     def sources(self, draft: Draft, path: TreePath, *, names_etag: bool = False) -> list[Source]:
         """Return the file at a path, or the files in a folder of which the client has a record."""
-        inside = [one for one in map(from_key, draft.inside(path)) if self._last(one)]
+        inside = [one for one in map(from_key, draft.keys_inside(path)) if self._last(one)]
         found = (
             self._source(one, names_etag=names_etag and one == path) for one in (path, *inside)
         )

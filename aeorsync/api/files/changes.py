@@ -295,7 +295,7 @@ async def _copy_to_exact_path(call: Call, request: CopyRequest) -> Json[CopiedRe
 
     def operation(draft: Draft) -> list[str]:
         operations.copy_as(draft, path, to, access=access, replaces=request.replace)
-        inside = filter(partial(access.may, op=Op.READ), map(from_key, draft.inside(path)))
+        inside = filter(partial(access.may, op=Op.READ), map(from_key, draft.keys_inside(path)))
         return [to, *(to + one[len(path) :] for one in inside)]
 
     if request.replace:

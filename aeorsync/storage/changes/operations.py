@@ -246,7 +246,7 @@ def delete(
     if not (is_leaf(visible) or recursive) and has_visible_entries(draft, path, access):
         text = "is not empty; to delete it with its contents: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
-    keys = draft.inside(path) if recursive and not is_leaf(visible) else []
+    keys = draft.keys_inside(path) if recursive and not is_leaf(visible) else []
     inside = permitted_paths(keys, access, Op.DELETE)
     if visible is None and not inside:
         raise not_found_error(path)
@@ -302,7 +302,7 @@ def move_entries(
     _check_source_and_destination(path, to, "moved", replaces=replaces)
     check_preconditions(draft, path, conditions)
     visible = draft.live(path)
-    inside = permitted_paths(draft.inside(path), access, Op.UPDATE)
+    inside = permitted_paths(draft.keys_inside(path), access, Op.UPDATE)
     if visible is None and not inside:
         raise not_found_error(path)
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
@@ -406,7 +406,7 @@ def _read_copy_source(
 ) -> tuple[VisibleVersions | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
-    inside = permitted_paths(draft.inside(path), access, Op.READ)
+    inside = permitted_paths(draft.keys_inside(path), access, Op.READ)
     may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_list(path))
     if not may or (visible is None and not inside):
         raise not_found_error(path)

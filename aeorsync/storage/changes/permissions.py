@@ -57,7 +57,7 @@ def has_visible_entries(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether any entry below a path is visible to the client."""
     if access.is_unrestricted:
         return draft.has_inside(to_key(path))
-    return any(access.may_know_exists(from_key(key)) for key in draft.inside(path))
+    return any(access.may_know_exists(from_key(key)) for key in draft.keys_inside(path))
 
 
 def permitted_paths(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:

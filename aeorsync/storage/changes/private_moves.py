@@ -36,7 +36,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
     if not (_is_marker(draft, to) and _has_kdf_file(draft, root)) or draft.live(root) is not None:
         return
     store, target = private_store_path(root), private_store_path(to)
-    inside = [from_key(key) for key in draft.inside(store)]
+    inside = [from_key(key) for key in draft.keys_inside(store)]
     moved = {path: TreePath(target + path[len(store) :]) for path in (store, *inside)}
     if not all(access.may(a, Op.UPDATE) and access.may(b, Op.CREATE) for a, b in moved.items()):
         raise ConflictError(
@@ -45,7 +45,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
         )
     # The client may have sent its own copy of the directory and of the ignore file.
     ignore_file = f"{target}/{IGNORE_FILE}"
-    if is_leaf(draft.live(target)) or {*map(from_key, draft.inside(target))} - {ignore_file}:
+    if is_leaf(draft.live(target)) or {*map(from_key, draft.keys_inside(target))} - {ignore_file}:
         raise ConflictError(f"{target} exists, so the private folder {root} was not moved")
     old = draft.live(store)
     operations.make_folder(

@@ -208,7 +208,7 @@ class Draft:
         """Return the versions that readers will see at a path; None unless it is live."""
         return live_versions(self.entry(to_key(path)))
 
-    def inside(self, path: TreePath) -> list[bytes]:
+    def keys_inside(self, path: TreePath) -> list[bytes]:
         """Return the keys of all live entries below a path, in tree order."""
         self._read_subtrees.add(to_key(path))
         keys = {key for key, _ in self.view.walk(path, system=True)}
@@ -222,7 +222,7 @@ class Draft:
         start, _ = below(key)
         if not is_within(self._first_edited(start), key):
             return is_within(self._live.first(start), key)
-        return any(dict(self._edited_inside(key)).values()) or bool(self.inside(from_key(key)))
+        return any(dict(self._edited_inside(key)).values()) or bool(self.keys_inside(from_key(key)))
 
     def is_free(self, key: bytes) -> bool:
         """Whether a key has no entry, not even a tombstone, and nothing live below it."""

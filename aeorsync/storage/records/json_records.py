@@ -134,7 +134,7 @@ class RecordEditor(Generic[R]):
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
-        paths = map(from_key, self.draft.inside(self._register.shape.path))
+        paths = map(from_key, self.draft.keys_inside(self._register.shape.path))
         names = (name(path).removesuffix(_SUFFIX) for path in paths)
         return [one for one in names if one.startswith(start)]
 

@@ -124,7 +124,7 @@ class Policies:
             stated = table.configured_spelling(folder)
             path = _path(stated)
             sight = draft.live(path)
-            if sight is None and len(draft.inside(POLICIES)) >= MAX_POLICIES:
+            if sight is None and len(draft.keys_inside(POLICIES)) >= MAX_POLICIES:
                 raise ConflictError(f"{MAX_POLICIES} folders have a policy, which is the maximum")
             old = None if sight is None else self._read(sight) or self._last.get(name(path))
             if sight is not None and old is None:

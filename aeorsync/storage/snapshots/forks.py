@@ -132,7 +132,7 @@ class ForkDraft(Draft):
         entry = None if over is None else _to_fork_entry(over)
         return self._base.entry(key) if entry is None else entry
 
-    def inside(self, path: TreePath) -> list[bytes]:
+    def keys_inside(self, path: TreePath) -> list[bytes]:
         keys = {key for key, _ in self._base.walk(path)}
         for key, is_live in self._changed_inside(path):
             (keys.add if is_live else keys.discard)(key)
@@ -196,7 +196,7 @@ class ForkDraft(Draft):
 
     def _changed_inside(self, path: TreePath) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a path that the fork has changed, and whether each is live."""
-        for key in self._draft.inside(_path(self._fork, path)):
+        for key in self._draft.keys_inside(_path(self._fork, path)):
             own = key[len(self._folder) + 1 :]
             entry = self.entry(own)
             yield own, entry is not None and visible_versions(entry).is_live
@@ -221,7 +221,7 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
     base = draft.view.at(*fork.trees)
     folder = to_key(fork.folder)
     entries: dict[TreePath, Entry] = {}
-    for key in draft.inside(fork.folder):
+    for key in draft.keys_inside(fork.folder):
         entry = draft.entry(key)
         if entry is not None and (seen := _to_fork_entry(entry)) is not None:
             entries[from_key(key[len(folder) + 1 :])] = seen
@@ -242,7 +242,7 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
 
 def discard(draft: Draft, fork: Fork) -> None:
     """Delete all changes of a fork, and its record."""
-    for key in reversed(draft.inside(fork.folder)):
+    for key in reversed(draft.keys_inside(fork.folder)):
         delete_record(draft, from_key(key))
     delete_record(draft, fork.path)
 

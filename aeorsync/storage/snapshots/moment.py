@@ -357,7 +357,7 @@ def restore_moment(
     Raises `NotFoundError`, without changing anything, if the client may not write to one of the
     paths.
     """
-    draft.inside(path)  # concurrent changes below the path affect the result
+    draft.keys_inside(path)  # concurrent changes below the path affect the result
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
     found, _ = split_restorable(draft.view, found, when_ms, absent)
     for then in reversed(found):
@@ -404,7 +404,7 @@ def _remove(draft: Draft, then: PathDifference, access: Access, when_ms: int) ->
         if then.was is None:
             return
         was = {key for key, _, line in timelines(draft.view, path, when_ms) if line.present}
-        if not was.issuperset(draft.inside(path)):
+        if not was.issuperset(draft.keys_inside(path)):
             return
     if kind:
         delete_entry(draft, path, None)

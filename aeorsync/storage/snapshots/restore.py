@@ -98,7 +98,7 @@ def restore_path(
     was = dict(_live_entries_at(draft.view.at(*trees), path))
     if not was:
         raise NotFoundError(f"{path} did not exist at that time")
-    is_now = set(draft.inside(path))
+    is_now = set(draft.keys_inside(path))
     if draft.live(path) is not None:
         is_now.add(to_key(path))
     plan = [(key, was.get(key)) for key in sorted(is_now | was.keys())]

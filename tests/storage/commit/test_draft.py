@@ -25,7 +25,7 @@ def test_large_rename_sorts_its_keys_once(
 
     def operation(draft: Draft) -> list[bytes]:
         rename(draft, "/a", "/b")
-        return draft.inside("/b")
+        return draft.keys_inside("/b")
 
     with patch.object(drafts, "insort", wraps=drafts.insort) as insort:
         assert do(node, operation) == [b"b\0%03d" % number for number in range(200)]
