@@ -246,7 +246,7 @@ def _put(
     path, state = change.path, change.state
     require_put(draft, path, batch.access)
     key = to_key(path)
-    if key and isinstance(state, FileState) and draft.is_free(key):
+    if key and isinstance(state, FileState) and draft.is_key_unused(key):
         version = create_file(draft, key, state, change.base, has_folder=has_folder)
         return Done(path, version, is_alone=True)
     entry, base = draft.entry(key), extend_base(draft, path, change.base)

@@ -116,7 +116,7 @@ def put_file(
     ``has_folder`` means that the operation has already checked or created the parent folder.
     """
     key = to_key(path)
-    if key and conditions.if_match is None and draft.is_free(key):
+    if key and conditions.if_match is None and draft.is_key_unused(key):
         return create_file(draft, key, file, conditions.base, has_folder=has_folder)
     entry = check_preconditions(draft, path, conditions)
     old = live_versions(entry)

@@ -224,7 +224,7 @@ class Draft:
             return is_within(self._live.first(start), key)
         return any(dict(self._edited_inside(key)).values()) or bool(self.keys_inside(from_key(key)))
 
-    def is_free(self, key: bytes) -> bool:
+    def is_key_unused(self, key: bytes) -> bool:
         """Whether a key has no entry, not even a tombstone, and nothing live below it."""
         self._read_keys.add(key)
         self._read_subtrees.add(key)
@@ -329,7 +329,7 @@ class Draft:
         return version
 
     def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
-        """Add the first version of a path for which `is_free` is true; see `write`."""
+        """Add the first version of a path for which `is_key_unused` is true; see `write`."""
         if len(key) >= MAX_PATH:
             raise _too_long(key)
         if context:

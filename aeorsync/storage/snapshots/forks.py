@@ -143,7 +143,7 @@ class ForkDraft(Draft):
         changed = dict(self._changed_inside(path))
         return any(changed.values()) or any(key not in changed for key, _ in self._base.walk(path))
 
-    def is_free(self, key: bytes) -> bool:
+    def is_key_unused(self, key: bytes) -> bool:
         return self.entry(key) is None and not self.has_inside(key)
 
     def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
