@@ -233,7 +233,7 @@ class Draft:
         return not is_within(self._live.first(key), key) and self._original_entry(key) is None
 
     @property
-    def _order(self) -> list[bytes]:
+    def _sorted_edited_keys(self) -> list[bytes]:
         """The keys edited so far, also by undone operations, sorted."""
         fresh, self._unsorted = self._unsorted, []
         if len(fresh) > _MAX_SINGLE_INSERTS:
@@ -246,14 +246,14 @@ class Draft:
 
     def _first_edited(self, start: bytes) -> bytes | None:
         """Return the first key from ``start`` on that an operation edited, even if undone."""
-        order = self._order
+        order = self._sorted_edited_keys
         at = bisect_left(order, start)
         return order[at] if at < len(order) else None
 
     def _edited_inside(self, folder: bytes) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a folder that this draft has edited, and whether each is live."""
         start, stop = below(folder)
-        order = self._order
+        order = self._sorted_edited_keys
         first = bisect_left(order, start)
         last = len(order) if stop is None else bisect_left(order, stop)
         for key in order[first:last]:
