@@ -157,7 +157,7 @@ def create_file(
         mtime=now * 1_000_000 if file.mtime is None else file.mtime,
         created=now if file.created is None else file.created,
     )
-    return draft.write_first(key, state, base or ())
+    return draft.write_first_version(key, state, base or ())
 
 
 def put_symlink(

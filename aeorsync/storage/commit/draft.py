@@ -328,7 +328,7 @@ class Draft:
         self._replace(key, entry, merged, via=0)
         return version
 
-    def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
+    def write_first_version(self, key: bytes, state: State, context: Vector = ()) -> Version:
         """Add the first version of a path for which `is_key_unused` is true; see `write`."""
         if len(key) >= MAX_PATH:
             raise _too_long(key)

@@ -146,7 +146,7 @@ class ForkDraft(Draft):
     def is_key_unused(self, key: bytes) -> bool:
         return self.entry(key) is None and not self.has_inside(key)
 
-    def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
+    def write_first_version(self, key: bytes, state: State, context: Vector = ()) -> Version:
         return self.write(from_key(key), state, context)
 
     def write(
