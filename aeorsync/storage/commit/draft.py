@@ -314,7 +314,7 @@ class Draft:
         entry = self.entry(key)
         if context is None:
             context = entry.context if entry else ()
-        self._notice_copied_database(context)
+        self._detect_copied_database(context)
         if entry is not None and not all(covers(context, v.dot) for v in entry.versions):
             # A version vector covers all dots up to n. In the same incarnation, a vector that
             # covers the new version would also cover an older version that is still in conflict
@@ -333,7 +333,7 @@ class Draft:
         if len(key) >= MAX_PATH:
             raise _too_long(key)
         if context:
-            self._notice_copied_database(context)
+            self._detect_copied_database(context)
         version = self._create_version(state, context)
         self._set(key, Entry((version,)), via=0)
         return version
@@ -341,7 +341,7 @@ class Draft:
     def merge(self, key: bytes, theirs: Entry, via: int) -> bool:
         """Merge a peer's entry into the local entry at a key, and return whether it changed."""
         ours, sent = self.entry(key), theirs
-        self._notice_copied_database(theirs.context)
+        self._detect_copied_database(theirs.context)
         for version in theirs.versions:
             self._stamp = hlc.observe(self._stamp, version.stamp)
         merged = theirs if ours is None else join(*self._separate_duplicate_dots(ours, theirs))
@@ -366,7 +366,7 @@ class Draft:
         """
         existing = self.entry(key)
         context = existing.context if existing else ()
-        self._notice_copied_database(context)
+        self._detect_copied_database(context)
         self._leading_tombstones.append(key)
         self._set(key, Entry((self._create_version(state, context),)), via=0)
 
@@ -421,7 +421,7 @@ class Draft:
         self._open[key] = entry
         self._open_via[key] = via
 
-    def _notice_copied_database(self, seen: Vector) -> None:
+    def _detect_copied_database(self, seen: Vector) -> None:
         """Begin a new incarnation if a vector has dots that this node has not issued yet.
 
         Such dots were issued by a copy of this database, so the next dot would identify two
