@@ -459,7 +459,7 @@ class Draft:
 
     # Long operations
 
-    def begin_apart(self, author: int, last: Dot | None) -> None:
+    def begin_detached(self, author: int, last: Dot | None) -> None:
         """Start this draft's only operation, whose edits another draft will adopt.
 
         ``last`` is the last dot of an incarnation that only this operation continues, or None to
@@ -471,7 +471,7 @@ class Draft:
         self.begin(author)
 
     def detached_edits(self) -> DetachedEdits:
-        """Return the edits of the operation that `begin_apart` started."""
+        """Return the edits of the operation that `begin_detached` started."""
         marks = ConflictMarks(self)
         built = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
         edits = {key: one for key, one in built if one is not None}

@@ -220,7 +220,7 @@ class Writer:
             last = self._free.pop()  # before reading the head, which must contain its dots
         with self._cache.view() as view:
             head, draft = view.head, self._draft(view)
-            draft.begin_apart(by.author, last)
+            draft.begin_detached(by.author, last)
             try:
                 value = run(draft)
                 keep_replaced(draft, self._keeps_versions_s)

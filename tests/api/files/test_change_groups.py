@@ -28,7 +28,7 @@ def make_directory(call: Browser, path: str, count: int) -> None:
 @pytest.fixture
 def walks() -> Iterator[list[tuple[Draft, bool]]]:
     """Each draft that went through a filled directory, and whether the writer thread ran it."""
-    found, inside, begin_apart = [], Draft.keys_inside, Draft.begin_apart
+    found, inside, begin_apart = [], Draft.keys_inside, Draft.begin_detached
     apart, lock = [], threading.Lock()
 
     def begin(draft: Draft, *arguments: Any) -> None:
@@ -41,7 +41,7 @@ def walks() -> Iterator[list[tuple[Draft, bool]]]:
                 found.append((draft, draft not in apart))
         return keys
 
-    with patch.object(Draft, "keys_inside", walk), patch.object(Draft, "begin_apart", begin):
+    with patch.object(Draft, "keys_inside", walk), patch.object(Draft, "begin_detached", begin):
         yield found
 
 
