@@ -496,7 +496,7 @@ class Draft:
             ),
         )
 
-    def take_over(self, detached: DetachedEdits, changed: Collection[bytes]) -> bool:
+    def adopt_edits(self, detached: DetachedEdits, changed: Collection[bytes]) -> bool:
         """Adopt the edits of an operation that ran on another draft, on an earlier head.
 
         ``changed`` holds the keys that commits have changed since that head. Returns False if the

@@ -233,7 +233,7 @@ class Writer:
             nonlocal apart
             if apart is not None:
                 changed = self._changed_since(head, draft.view.head)
-                if changed is not None and draft.take_over(apart, changed):
+                if changed is not None and draft.adopt_edits(apart, changed):
                     return value
                 self._free.append(apart.ended[-1])
                 apart = None  # permanently: another operation may reuse its incarnation
