@@ -614,8 +614,8 @@ class ConflictMarks:
         had_losers = was is not None and bool(was.losers)
         is_other = was is not None and was.winner.kind != now.winner.kind
         if had_losers or now.losers or is_other or not now.is_live:
-            self.found[key] = self._is_contested(key, now)
-        elif is_merged and self._is_contested(key, now):
+            self.found[key] = self._is_in_conflict(key, now)
+        elif is_merged and self._is_in_conflict(key, now):
             self.found[key] = True
         if not now.is_live:
             self._check_ancestors(key, self._above_gone)
@@ -629,10 +629,10 @@ class ConflictMarks:
             seen.add(above)
             visible = live_versions(self._draft.entry(above))
             if visible is not None and visible.winner.kind != Kind.DIRECTORY:
-                self.found[above] = self._is_contested(above, visible)
+                self.found[above] = self._is_in_conflict(above, visible)
             above = above.rpartition(b"\0")[0]
 
-    def _is_contested(self, key: bytes, visible: VisibleVersions) -> bool:
+    def _is_in_conflict(self, key: bytes, visible: VisibleVersions) -> bool:
         if not visible.is_live or visible.losers:
             return visible.is_live
         # A fork records a deletion as a live entry (`GONE`), which may have others inside.
