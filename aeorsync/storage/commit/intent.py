@@ -50,7 +50,7 @@ class StoredResponse(NamedTuple):
     # Builds the response from the operation's result. Called by the writer thread.
     record: Callable[[Any], bytes]
     # Returns whether a response stored under this name is still valid.
-    holds: Callable[[bytes], bool]
+    is_valid: Callable[[bytes], bool]
 
     def reject_duplicate(self, kept: Mapping[bytes, bytes]) -> None:
         """Reject a request that another process has executed since the response was looked up.
@@ -58,7 +58,7 @@ class StoredResponse(NamedTuple):
         Raises `StaleError` if ``kept`` contains the response. A retry then receives that response.
         """
         before = kept.get(self.name)
-        if before is not None and self.holds(before):
+        if before is not None and self.is_valid(before):
             raise StaleError(
                 "this request has just been executed; send it again to get the response"
             )
