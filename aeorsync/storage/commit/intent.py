@@ -48,7 +48,7 @@ class StoredResponse(NamedTuple):
 
     name: bytes  # the lookup key (`Store.answers`)
     # Builds the response from the operation's result. Called by the writer thread.
-    record: Callable[[Any], bytes]
+    build_record: Callable[[Any], bytes]
     # Returns whether a response stored under this name is still valid.
     is_valid: Callable[[bytes], bool]
 

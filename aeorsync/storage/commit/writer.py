@@ -439,7 +439,7 @@ class Writer:
             self._bases.keep(draft)
             keep_replaced(draft, self._keeps_versions_s)
             if by.answer is not None:
-                answers[by.answer.name] = by.answer.record(value)
+                answers[by.answer.name] = by.answer.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
             draft.undo_operation()
             return None, error
