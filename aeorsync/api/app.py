@@ -252,7 +252,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
     async with consistency.write_consistency(call, endpoint, idempotency) as acknowledgment:
         intent = Intent(
             author=call.caller.author_mark,
-            refusal=lambda path: refusal or call.node.member.write_rejection_reason_at(path),
+            write_check=lambda path: refusal or call.node.member.write_rejection_reason_at(path),
             witness=acknowledgment.writer,
             is_alike=lambda: not call.node.repository.policies.table.has_restricted_writers,
         )

@@ -68,12 +68,12 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     """The author, checks and stored response that accompany a change."""
 
     author: int = NO_AUTHOR  # see `core.dots`
-    refusal: Refusal = allow_all  # returns why the author may not change a file
+    write_check: Refusal = allow_all  # returns why the author may not change a file
     witness: ChangeObserver | None = (
         None  # observes the change and may reject it before the commit
     )
     answer: StoredResponse | None = None  # stored in the same commit
-    # Returns whether `refusal` currently treats all files alike, so that one check suffices.
+    # Returns whether `write_check` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None
 
     def check(self, draft: Draft) -> None:
@@ -84,10 +84,10 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
         Raises `ReadOnlyError` if a file may not be changed. Its ``path`` is the first such file.
         """
-        if self.refusal is not allow_all:
+        if self.write_check is not allow_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))
             for path in islice(files, 1 if self.is_alike and self.is_alike() else None):
-                if reason := self.refusal(path):
+                if reason := self.write_check(path):
                     error = ReadOnlyError(reason)
                     error.path = path
                     raise error

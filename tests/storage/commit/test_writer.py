@@ -40,7 +40,7 @@ def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repos
     with pytest.raises(ConflictError, match="/a is a file"):
         node.dry_run(putting("/a/b"))
     with pytest.raises(ReadOnlyError, match="leaving"):
-        node.dry_run(putting("/b"), Intent(refusal=lambda _: "this node is leaving"))
+        node.dry_run(putting("/b"), Intent(write_check=lambda _: "this node is leaving"))
     with pytest.raises(BadRequestError, match="a past state"):
         PastRevision(node, (node.head.root, node.head.graves)).dry_run(putting("/b"))
 
@@ -49,7 +49,7 @@ def test_write_is_rejected_if_the_node_became_read_only_before_its_commit(
     node: Repository,
 ) -> None:
     reasons = list[str]()
-    by = Intent(author=1, refusal=lambda _: next(iter(reasons), None))
+    by = Intent(author=1, write_check=lambda _: next(iter(reasons), None))
     put(node, "/film", b"long", by=by)
     reasons.append("this node is leaving")
     with pytest.raises(ReadOnlyError, match="leaving"):
@@ -222,7 +222,7 @@ def test_commit_of_a_prepared_move_does_no_per_file_work(
     ready, asked = node.run_detached(MOVING), list[str]()
     put(node, "/moved beside", b"x")
     with patch.object(merkle, "is_boundary", wraps=merkle.is_boundary) as cuts:
-        node.commit(ready, Intent(refusal=asked.append, is_alike=lambda: True)).result(30)
+        node.commit(ready, Intent(write_check=asked.append, is_alike=lambda: True)).result(30)
     assert (cuts.call_count < 500, len(asked)) == (True, 1)
     with node.view() as view:
         assert len(list(view.children("/moved"))) == 1000
