@@ -147,7 +147,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     record = msgspec.structs.replace(record, label=record.label or title).with_public_link(link)
     may_write = request.hand_in or call.caller.access.may(path, Op.CREATE)
     if created == 0 and path != ROOT and may_write:
-        by = msgspec.structs.replace(call.intent, witness=None)
+        by = msgspec.structs.replace(call.intent, observer=None)
         with suppress(ReadOnlyError):
             await bridge.await_result(
                 node.repository.commit(partial(_create_folder_entry, path), by)

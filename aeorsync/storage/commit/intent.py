@@ -69,7 +69,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
     author: int = NO_AUTHOR  # see `core.dots`
     write_check: Refusal = allow_all  # returns why the author may not change a file
-    witness: ChangeObserver | None = (
+    observer: ChangeObserver | None = (
         None  # observes the change and may reject it before the commit
     )
     answer: StoredResponse | None = None  # stored in the same commit
@@ -91,8 +91,8 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
                     error = ReadOnlyError(reason)
                     error.path = path
                     raise error
-        if self.witness is not None:
-            self.witness.check(draft)
+        if self.observer is not None:
+            self.observer.check(draft)
 
 
 OURS: Final = Intent()

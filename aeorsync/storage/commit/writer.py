@@ -328,7 +328,7 @@ class Writer:
             return
         # If nothing changed, the state already existed, so the feed has it up to here.
         seq = self._store.head().seq
-        for witness in {one.by.witness for one in group if one.by.witness is not None}:
+        for witness in {one.by.observer for one in group if one.by.observer is not None}:
             witness.note(seq)
         for operation, (value, failure) in zip(group, results, strict=True):
             if failure is None:

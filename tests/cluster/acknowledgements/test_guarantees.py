@@ -66,7 +66,7 @@ class Cluster:
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
         """Write a file at the given consistency level and return the change's seq."""
         self.writer = await self.guarantees.writers.begin(level, parse(path))
-        put(self.repository, path, b"1", by=Intent(witness=self.writer))
+        put(self.repository, path, b"1", by=Intent(observer=self.writer))
         return self.writer.seq
 
     async def holders(self) -> frozenset[int]:
@@ -127,7 +127,7 @@ async def test_write_is_rejected_up_front_if_too_few_nodes_are_reachable(
         await cluster.tell(3)
         writer = await cluster.guarantees.writers.begin("quorum", parse("/a"))
     with pytest.raises(QuorumError, match="nothing was changed"):
-        put(ours, "/a", b"1", by=Intent(witness=writer))
+        put(ours, "/a", b"1", by=Intent(observer=writer))
     assert ours.head == before
 
 
@@ -185,7 +185,7 @@ async def test_retried_write_waits_for_the_nodes_that_store_its_content(
         named = path if is_in_url else None
         cluster.writer = await cluster.guarantees.writers.begin("quorum", named, is_done=True)
         if commits:
-            put(ours, path, b"1", by=Intent(witness=cluster.writer))
+            put(ours, path, b"1", by=Intent(observer=cluster.writer))
         cluster.writer.note(ours.head.seq)
 
     await repeat()

@@ -55,7 +55,7 @@ async def _write(run: Whole, node: Node, live: Live, path: str, number: int) -> 
     writers, key = live.member.guarantees.writers, to_key(parse(path))
     writer = await writers.begin("quorum", parse(path))
     try:
-        file, by = FileState(store(run, node, number), "text/plain"), Intent(witness=writer)
+        file, by = FileState(store(run, node, number), "text/plain"), Intent(observer=writer)
         version = commit(node, lambda draft: put_file(draft, parse(path), file), by=by)
         acknowledged(run, node, path, version)
         told = await writers.wait(writer, _PATIENCE_S)
