@@ -188,7 +188,7 @@ class Call:
             blocks: Whether ``begin`` is slow and must run in a thread.
         """
         stored = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
-        intent = msgspec.structs.replace(self.intent, answer=stored)
+        intent = msgspec.structs.replace(self.intent, stored_response=stored)
         future = await bridge.run(begin, intent) if blocks else begin(intent)
         return reply(await bridge.await_result(future))
 

@@ -52,7 +52,7 @@ class IdempotentSteps(Generic[T]):
             key.name, record, lambda old: key.decrypt(old, now_ms) is not None
         )
         return call.node.tree.commit(
-            operation, msgspec.structs.replace(call.intent, answer=to_store)
+            operation, msgspec.structs.replace(call.intent, stored_response=to_store)
         )
 
     def replay(self, label: str) -> "Future[T]":

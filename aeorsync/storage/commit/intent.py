@@ -72,7 +72,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     observer: ChangeObserver | None = (
         None  # observes the change and may reject it before the commit
     )
-    answer: StoredResponse | None = None  # stored in the same commit
+    stored_response: StoredResponse | None = None  # stored in the same commit
     # Returns whether `write_check` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None
 

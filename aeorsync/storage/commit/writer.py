@@ -417,7 +417,7 @@ class Writer:
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
         """Return the responses that other processes may have stored since the first lookup."""
-        names = [one.by.answer.name for one in group if one.by.answer is not None]
+        names = [one.by.stored_response.name for one in group if one.by.stored_response is not None]
         return self._store.answers(names) if names and self._store.is_shared else {}
 
     def _run_one(
@@ -430,16 +430,16 @@ class Writer:
         by = operation.by
         draft.begin(by.author)
         try:
-            if by.answer is not None:
-                by.answer.reject_duplicate(before)
+            if by.stored_response is not None:
+                by.stored_response.reject_duplicate(before)
             value = operation.run(draft)
             by.check(draft)
             self.sweep_guard.check(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.keep(draft)
             keep_replaced(draft, self._keeps_versions_s)
-            if by.answer is not None:
-                answers[by.answer.name] = by.answer.build_record(value)
+            if by.stored_response is not None:
+                answers[by.stored_response.name] = by.stored_response.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
             draft.undo_operation()
             return None, error

@@ -96,7 +96,7 @@ def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> N
 def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place: Place) -> None:
     def request(number: int) -> Future:
         kept = StoredResponse(b"%d" % number * 16, lambda _: b"done", lambda _: True)
-        return process.commit(lambda _: None, Intent(answer=kept))
+        return process.commit(lambda _: None, Intent(stored_response=kept))
 
     process = place.process()
     with patch.object(process.store, "answers", wraps=process.store.answers) as answers:
