@@ -74,7 +74,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     )
     stored_response: StoredResponse | None = None  # stored in the same commit
     # Returns whether `write_check` currently treats all files alike, so that one check suffices.
-    is_alike: Callable[[], bool] | None = None
+    is_check_uniform: Callable[[], bool] | None = None
 
     def check(self, draft: Draft) -> None:
         """Reject the edits that an operation has just written if they are not permitted.
@@ -86,7 +86,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
         """
         if self.write_check is not allow_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))
-            for path in islice(files, 1 if self.is_alike and self.is_alike() else None):
+            for path in islice(files, 1 if self.is_check_uniform and self.is_check_uniform() else None):
                 if reason := self.write_check(path):
                     error = ReadOnlyError(reason)
                     error.path = path
