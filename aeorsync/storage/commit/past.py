@@ -272,7 +272,7 @@ class ConflictBases:
         self._touch = touch
         self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
 
-    def keep(self, draft: Draft) -> None:
+    def retain_bases(self, draft: Draft) -> None:
         """Retain the bases of the conflicts that the current operation causes."""
         for key, before, after in draft.edits(_MAX_BASES):
             if before is None or is_system_key(key):

@@ -436,7 +436,7 @@ class Writer:
             by.check(draft)
             self.sweep_guard.check(draft)
             self.sweep_guard.protect_placed_content(draft)
-            self._bases.keep(draft)
+            self._bases.retain_bases(draft)
             keep_replaced(draft, self._keeps_versions_s)
             if by.stored_response is not None:
                 answers[by.stored_response.name] = by.stored_response.build_record(value)
