@@ -280,13 +280,13 @@ class ConflictBases:
             for version in before.versions:
                 is_file = version.kind == Kind.FILE and not version.deleted
                 if is_file and 0 < version.content.size <= MAX_BASE:
-                    self._remember(key, version)
+                    self._cache_replaced_version(key, version)
             known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None
             if base and visible_versions(after).losers and self._touch([base.content]):
                 draft.write_tombstones([tombstone_of(key, base)])
 
-    def _remember(self, key: bytes, version: Version) -> None:
+    def _cache_replaced_version(self, key: bytes, version: Version) -> None:
         record_key = (key, version.content.hash)
         self._replaced.pop(record_key, None)
         self._replaced[record_key] = version
