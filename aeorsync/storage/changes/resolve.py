@@ -45,11 +45,11 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
         if is_leaf(visible) and has_visible_entries(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
         raise no_conflict(path)
-    chosen = choose(path, entry, pick)
+    chosen = pick_version(path, entry, pick)
     return draft.write(path, state_of(chosen, base=chosen.content.hash))
 
 
-def choose(path: TreePath, entry: Entry, pick: str) -> Version:
+def pick_version(path: TreePath, entry: Entry, pick: str) -> Version:
     """Return the version of an entry that ``pick`` means; see `resolve`."""
     visible = visible_versions(entry)
     words = {"winner": visible.winner, "loser": next(iter(visible.losers), None)}
@@ -132,7 +132,7 @@ def keep_both(
             (one for one in sides if one.kind == Kind.DIRECTORY and not one.deleted), None
         )
     else:
-        chosen = choose(path, entry, pick or "winner")
+        chosen = pick_version(path, entry, pick or "winner")
         if has_content and chosen.kind != Kind.DIRECTORY:
             raise ConflictError(f"{path} is also a folder, and only the folder can keep this name")
     others = [one for one in sides if chosen is None or not is_same_state(one, chosen)]
