@@ -54,7 +54,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
-from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
+from aeorsync.storage.changes.resolve import Copy, discard_version, keep_both, no_conflict, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
 from aeorsync.storage.repository import Conflict
@@ -278,7 +278,7 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     def decide(draft: Draft) -> DecisionResult:
         _require_manual_policy(call, draft, path)
         version, kept = with_discarded_versions(
-            draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
+            draft, path, lambda draft: discard_version(draft, path, version_id), call.caller.access
         )
         sight = draft.live(path)
         return DecisionResult(version, kept, resolved=sight is None or not sight.losers)

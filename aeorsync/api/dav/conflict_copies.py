@@ -23,7 +23,7 @@ from aeorsync.core.paths import TreePath, from_key, join, parent, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DeniedError
 from aeorsync.storage.changes.permissions import require_move
-from aeorsync.storage.changes.resolve import give_up
+from aeorsync.storage.changes.resolve import discard_version
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.records.dav_reads import Entries
@@ -51,7 +51,7 @@ class ConflictCopy:
         """Take the version out of the conflict."""
         if not access.may(self.original, Op.UPDATE):
             raise DeniedError(f"this key may not resolve the conflict of {self.original}")
-        give_up(draft, self.original, self.version.id)
+        discard_version(draft, self.original, self.version.id)
 
     def make_real(self, draft: Draft, access: Access) -> None:
         """Turn the copy into a file of its own."""

@@ -59,7 +59,7 @@ def pick_version(path: TreePath, entry: Entry, pick: str) -> Version:
     return chosen
 
 
-def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
+def discard_version(draft: Draft, path: TreePath, version_id: str) -> Version:
     """Discard one losing version. Other losing versions remain in conflict.
 
     Returns a new version with the winner's state, which covers the discarded version. Raises

@@ -10,7 +10,7 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.versions import Version
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batch
-from aeorsync.storage.changes.resolve import give_up, resolve
+from aeorsync.storage.changes.resolve import discard_version, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, sides, texts, winner
@@ -39,7 +39,7 @@ def beside(node: Repository, other: Repository) -> Version:
 def test_users_who_keep_different_versions_keep_both(
     node: Repository, other: Repository, beside: Version
 ) -> None:
-    do(node, give_up, "/f", beside.id)
+    do(node, discard_version, "/f", beside.id)
     delete(other, winner(other, "/f"))
     assert (texts(node), texts(other)) == ([b"second"], [b"first"])
     exchange(node, other)
@@ -108,7 +108,7 @@ def test_concurrent_resolutions_never_lose_all_versions(count: int, seed: int) -
     exchange(*nodes)
     seen, todo = sides(nodes[0]), []
     for keeps in draw.choices(seen, k=count):
-        how = give_up if keeps is seen[0] else delete
+        how = discard_version if keeps is seen[0] else delete
         todo.append(
             draw.choice([[(resolve, keeps)], [(how, one) for one in seen if one != keeps]])
         )

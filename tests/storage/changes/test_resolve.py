@@ -13,7 +13,7 @@ from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundE
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import SymlinkState, put_symlink
-from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
+from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.repository import Repository
@@ -59,7 +59,7 @@ def test_discarding_the_loser_does_not_conflict_with_an_edit_of_the_winner(
     loser, shown = put(node, "/f", b"given up"), put(other, "/f", b"shown")
     exchange(node, other)
     put(node, "/f", b"shown, and edited", base=shown.context)
-    assert do(other, give_up, "/f", loser.id).updated == shown.updated
+    assert do(other, discard_version, "/f", loser.id).updated == shown.updated
     exchange(node, other)
     assert texts(node) == texts(other) == [b"shown, and edited"]
     assert conflicts(node) == conflicts(other) == []
@@ -192,7 +192,7 @@ WAYS = {
     "keep both": lambda node: do(node, keep_both, "/f", "g")[0],
     "combine": lambda node: put(node, "/f", b"ours and theirs"),
     "delete": lambda node: do(node, operations.delete_entry, "/f", None),
-    "give up": lambda node: do(node, give_up, "/f", sides(node)[1].id),
+    "give up": lambda node: do(node, discard_version, "/f", sides(node)[1].id),
 }
 
 

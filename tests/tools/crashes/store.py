@@ -250,7 +250,7 @@ def _versions(store: Store) -> None:
     def give_up(repository: Repository) -> None:
         [conflict] = repository.conflicts()
         loser = conflict.visible.losers[0].id
-        _commit(lambda draft: resolve.give_up(draft, parse("/a"), loser))(repository)
+        _commit(lambda draft: resolve.discard_version(draft, parse("/a"), loser))(repository)
 
     def pull(repository: Repository) -> None:
         if cycle(repository, peer).is_partial:

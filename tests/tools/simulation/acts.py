@@ -26,7 +26,7 @@ from aeorsync.storage.changes.operations import (
     rename,
     undelete,
 )
-from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
+from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.intent import OURS, Intent
@@ -276,7 +276,7 @@ async def _give_up(run: Small, at: int, path: str, which: int) -> None:
         # Also where it is a folder that stays: what it is beside it has not seen.
         return seen if where == key else None
 
-    commit(node, lambda draft: give_up(draft, parse(path), given.id), claims)
+    commit(node, lambda draft: discard_version(draft, parse(path), given.id), claims)
 
 
 @step("commit")
