@@ -54,7 +54,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
-from aeorsync.storage.changes.resolve import Copy, discard_version, keep_both, no_conflict, resolve, undo
+from aeorsync.storage.changes.resolve import Copy, discard_version, keep_both, no_conflict_error, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
 from aeorsync.storage.repository import Conflict
@@ -107,7 +107,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
 async def show_conflict(call: Call) -> Json[Meta]:
     """Get one conflict."""
-    permissions.require(call, call.path, Op.READ, no_conflict(call.path).message)
+    permissions.require(call, call.path, Op.READ, no_conflict_error(call.path).message)
     return json_response(await bridge.run(_get_conflict, call.node, call.path, call.caller.access))
 
 
@@ -124,7 +124,7 @@ def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> Meta:
     conflict = node.repository.conflict(path)
     shown = None if conflict is None else visible_conflict(node, conflict, access)
     if shown is None:
-        raise no_conflict(path)
+        raise no_conflict_error(path)
     return _describe_conflict(node, shown, is_whole=True)
 
 
@@ -259,7 +259,7 @@ def pick_decision(
 
     def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
         if not access.may(path, Op.UPDATE):
-            raise no_conflict(path)
+            raise no_conflict_error(path)
         _require_manual_policy(call, draft, path)
         if name is not None:
             return keep_both(draft, path, name, pick, access)
@@ -330,7 +330,7 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
     """
     is_manual = call.node.repository.policies.at(path).needs_manual_resolution
     if not is_manual and not has_visible_entries(draft, path, call.caller.access):
-        raise no_conflict(path)
+        raise no_conflict_error(path)
 
 
 def _conflict_copies(copies: list[Copy]) -> list[BesideCopy]:
@@ -436,7 +436,7 @@ async def _commit_decision(
     call: Call, decision: Decision, reply: Callable[[DecisionResult], T]
 ) -> Json[T]:
     path = call.path
-    permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
+    permissions.require(call, path, Op.UPDATE, no_conflict_error(path).message)
     tags = etag_headers.write_conditions(call.node, path, call.headers()).if_match
 
     def operation(draft: Draft) -> DecisionResult:

@@ -44,7 +44,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
     if entry is None or visible is None or not visible.losers:
         if is_leaf(visible) and has_visible_entries(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
-        raise no_conflict(path)
+        raise no_conflict_error(path)
     chosen = pick_version(path, entry, pick)
     return draft.write(path, state_of(chosen, base=chosen.content.hash))
 
@@ -68,7 +68,7 @@ def discard_version(draft: Draft, path: TreePath, version_id: str) -> Version:
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     if entry is None or visible is None or not visible.losers:
-        raise no_conflict(path)
+        raise no_conflict_error(path)
     if visible.winner.id == version_id:
         raise ConflictError(f"{version_id} is the winning version of {path}; pick another instead")
     discarded = next((loser for loser in visible.losers if loser.id == version_id), None)
@@ -78,7 +78,7 @@ def discard_version(draft: Draft, path: TreePath, version_id: str) -> Version:
     return keep_only_versions(draft, path, entry, [visible.winner, *left])
 
 
-def no_conflict(path: TreePath) -> NotFoundError:
+def no_conflict_error(path: TreePath) -> NotFoundError:
     """Return the error for a path that is not in conflict."""
     return NotFoundError(f"no conflict at {path}")
 
@@ -125,7 +125,7 @@ def keep_both(
         or visible is None
         or not (visible.losers or (has_content and is_leaf(visible)))
     ):
-        raise no_conflict(path)
+        raise no_conflict_error(path)
     sides = (visible.winner, *visible.losers)
     if has_content and pick is None:
         chosen = next(
