@@ -54,7 +54,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
-from aeorsync.storage.changes.resolve import Copy, discard_version, keep_both, no_conflict_error, resolve, undo
+from aeorsync.storage.changes.resolve import ConflictCopy, discard_version, keep_both, no_conflict_error, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
 from aeorsync.storage.repository import Conflict
@@ -257,7 +257,7 @@ def pick_decision(
     """
     access = call.caller.access
 
-    def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
+    def pick_one(draft: Draft) -> tuple[Version, list[ConflictCopy]]:
         if not access.may(path, Op.UPDATE):
             raise no_conflict_error(path)
         _require_manual_policy(call, draft, path)
@@ -333,7 +333,7 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
         raise no_conflict_error(path)
 
 
-def _conflict_copies(copies: list[Copy]) -> list[BesideCopy]:
+def _conflict_copies(copies: list[ConflictCopy]) -> list[BesideCopy]:
     return [BesideCopy(copy.path, copy.version.id) for copy in copies]
 
 

@@ -83,7 +83,7 @@ def no_conflict_error(path: TreePath) -> NotFoundError:
     return NotFoundError(f"no conflict at {path}")
 
 
-class Copy(msgspec.Struct, frozen=True):
+class ConflictCopy(msgspec.Struct, frozen=True):
     """A version that was saved beside its path, as a file of its own."""
 
     path: TreePath
@@ -96,7 +96,7 @@ def keep_both(
     name: str = "",
     pick: str | None = None,
     access: Access = EVERYTHING,
-) -> tuple[Version, list[Copy]]:
+) -> tuple[Version, list[ConflictCopy]]:
     """Resolve a conflict, and save the other versions as conflict copies beside the path.
 
         in conflict                     remains                     saved as a copy
@@ -153,7 +153,7 @@ def keep_both(
 
 def _save_copies(
     draft: Draft, path: TreePath, versions: Sequence[Version], name: str, access: Access
-) -> Iterator[Copy]:
+) -> Iterator[ConflictCopy]:
     if versions:
         _make_parent(draft, path)
     taken = _UsedNames(draft, parent(path), access)
@@ -172,7 +172,7 @@ def _save_copies(
         require_move(draft, path, target, access)
         if own in taken:
             raise ConflictError(f"{target} exists already; nothing was changed")
-        yield Copy(target, draft.write(target, state_of(version, base=b"")))
+        yield ConflictCopy(target, draft.write(target, state_of(version, base=b"")))
 
 
 def _make_parent(draft: Draft, path: TreePath) -> None:
@@ -213,7 +213,7 @@ def undo(
     version_id: str,
     resolved: ResolvedConflict,
     access: Access = EVERYTHING,
-) -> tuple[Version, list[Copy]]:
+) -> tuple[Version, list[ConflictCopy]]:
     """Restore the conflict that a version resolved, and delete its conflict copies.
 
     The sides of the conflict are rewritten as versions that replace only the resolving version.
@@ -248,7 +248,7 @@ def undo(
     return shown, list(_delete_copies(draft, resolved, access))
 
 
-def _delete_copies(draft: Draft, resolved: ResolvedConflict, access: Access) -> Iterator[Copy]:
+def _delete_copies(draft: Draft, resolved: ResolvedConflict, access: Access) -> Iterator[ConflictCopy]:
     """Delete the unchanged copies, and yield the others that are visible to the client."""
     for path, version_id in resolved.copies:
         visible = draft.live(path)
@@ -257,4 +257,4 @@ def _delete_copies(draft: Draft, resolved: ResolvedConflict, access: Access) -> 
         if visible.winner.id == version_id and not visible.losers and access.may(path, Op.CREATE):
             delete_entry(draft, path, None)
         elif access.may_know_exists(path):
-            yield Copy(path, visible.winner)
+            yield ConflictCopy(path, visible.winner)
