@@ -54,7 +54,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
-from aeorsync.storage.changes.resolve import ConflictCopy, discard_version, keep_both, no_conflict_error, resolve, undo
+from aeorsync.storage.changes.resolve import ConflictCopy, discard_version, keep_both, no_conflict_error, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
 from aeorsync.storage.repository import Conflict
@@ -309,7 +309,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         if not access.may(path, Op.UPDATE):
             raise unknown
         entry = draft.entry(to_key(path))
-        version, copies = undo(draft, path, version_id, known, access)
+        version, copies = undo_resolution(draft, path, version_id, known, access)
         # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
         discarded = [] if resolving is None or not access.may(path, Op.READ) else [resolving]

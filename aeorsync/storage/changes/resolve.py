@@ -207,7 +207,7 @@ def _build_sibling_path(path: TreePath, name: str) -> TreePath:
     return target
 
 
-def undo(
+def undo_resolution(
     draft: Draft,
     path: TreePath,
     version_id: str,

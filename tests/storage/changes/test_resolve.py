@@ -13,7 +13,7 @@ from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundE
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import SymlinkState, put_symlink
-from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo
+from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.repository import Repository
@@ -219,7 +219,7 @@ def take_back(node: Repository, version: Version) -> list[str]:
     """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
         known = find_settlement(view, "/f", version.id)
-    return [copy.path for copy in do(node, undo, "/f", version.id, known)[1]]
+    return [copy.path for copy in do(node, undo_resolution, "/f", version.id, known)[1]]
 
 
 def settle_and_undo(nodes: list[Repository], way: str) -> None:

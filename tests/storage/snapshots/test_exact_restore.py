@@ -167,7 +167,7 @@ class World:
             with node.view() as view:
                 settlement = find_settlement(view, path, version_id)
             if settlement is not None:
-                do(node, resolve.undo, path, version_id, settlement)
+                do(node, resolve.undo_resolution, path, version_id, settlement)
 
     def do_change_in_a_fork(self, node: Repository) -> None:
         forks = snapshots.forks(node)

@@ -26,7 +26,7 @@ from aeorsync.storage.changes.operations import (
     rename,
     undelete,
 )
-from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo
+from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.intent import OURS, Intent
@@ -255,7 +255,7 @@ async def _undo(run: Small, at: int, path: str, which: int) -> None:
     def claims(where: bytes, _: Version) -> Seen | None:
         return seen if where == key else None
 
-    commit(node, lambda draft: undo(draft, parse(path), settled.id, known), claims)
+    commit(node, lambda draft: undo_resolution(draft, parse(path), settled.id, known), claims)
 
 
 @step("give up")
