@@ -28,14 +28,14 @@ _NS_PER_MS: Final = 1_000_000
 _KIND: Final = b"arrived"
 
 
-class Arrival(NamedTuple):
+class ArrivalTime(NamedTuple):
     """The time at which a state arrived at a path, in milliseconds since the Unix epoch."""
 
     when_ms: int
     is_first: bool = False  # the path had no history then
 
 
-NewVersion: TypeAlias = tuple[bytes, Dot, Arrival | None]
+NewVersion: TypeAlias = tuple[bytes, Dot, ArrivalTime | None]
 """The tree key and dot of a version, and the arrival to record; None if it needs no record."""
 
 
@@ -58,9 +58,9 @@ class Arrivals:
 
     def __init__(self, view: View) -> None:
         self._tombstones = KeyFinder(view.head.graves, view.cache.read)
-        self._last: tuple[bytes, bytes, Arrival] | None = None
+        self._last: tuple[bytes, bytes, ArrivalTime] | None = None
 
-    def find(self, key: bytes, dot: Dot) -> Arrival | None:
+    def find(self, key: bytes, dot: Dot) -> ArrivalTime | None:
         """Return the recorded arrival of a version of a path."""
         start = record_key(key, dot)
         if self._last is None or not self._last[0] <= start <= self._last[1]:
@@ -73,9 +73,9 @@ class Arrivals:
         return arrival if first <= start else None
 
 
-def arrival_in(record: Version) -> Arrival:
+def arrival_in(record: Version) -> ArrivalTime:
     """Return the arrival that a record holds."""
-    return Arrival(record.mtime // _NS_PER_MS, record.executable)
+    return ArrivalTime(record.mtime // _NS_PER_MS, record.executable)
 
 
 def record_key(key: bytes, last: Dot) -> bytes:
@@ -99,6 +99,6 @@ def records_of(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
             yield tombstone_key, _record(first, arrival)
 
 
-def _record(first: Dot, arrival: Arrival) -> State:
+def _record(first: Dot, arrival: ArrivalTime) -> State:
     mtime = arrival.when_ms * _NS_PER_MS
     return range_records.record_state(first, executable=arrival.is_first, mtime=mtime)

@@ -40,7 +40,7 @@ from aeorsync.core.merge import (
 )
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
-from aeorsync.storage.commit.arrivals import Arrival, Arrivals, default_arrival
+from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals, default_arrival
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
@@ -71,7 +71,7 @@ class PastVersion(msgspec.Struct, frozen=True):
     until: int  # when it stopped being visible, in milliseconds since the Unix epoch
     end: End
     since: int = 0  # when the previous version stopped being visible, if known
-    arrival: Arrival | None = None  # as recorded, see `storage.commit.arrivals`
+    arrival: ArrivalTime | None = None  # as recorded, see `storage.commit.arrivals`
 
     @property
     def written(self) -> int:

@@ -17,7 +17,7 @@ from aeorsync.core.merge import (
 )
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
-    Arrival,
+    ArrivalTime,
     Arrivals,
     NewVersion,
     arrival_in,
@@ -80,7 +80,7 @@ class ArrivalRecorder:
         for new in after.versions:
             if new not in old:
                 inherited = self._find_inherited_arrival(key, before, after, new)
-                arrival = inherited or Arrival(self._written_ms(new), is_first)
+                arrival = inherited or ArrivalTime(self._written_ms(new), is_first)
                 self._new.append(
                     (key, new.dot, arrival if _needs_record(new, arrival, old) else None)
                 )
@@ -109,7 +109,7 @@ class ArrivalRecorder:
 
     def _find_inherited_arrival(
         self, key: bytes, before: Entry | None, after: Entry, new: Version
-    ) -> Arrival | None:
+    ) -> ArrivalTime | None:
         """Return the arrival that a new version inherits, or None if it is not an heir."""
         if before is None:
             return None
@@ -142,18 +142,18 @@ class ArrivalRecorder:
                 if is_cut or arrival.when_ms != old.updated:
                     yield key, old.dot, arrival
 
-    def _find_earliest_arrival(self, key: bytes, entry: Entry, version: Version) -> Arrival:
+    def _find_earliest_arrival(self, key: bytes, entry: Entry, version: Version) -> ArrivalTime:
         """Return when the state of a live version arrived; equal versions are shown as one."""
         return min(
-            self._find_recorded_arrival(key, one) or Arrival(one.updated, not one.vector)
+            self._find_recorded_arrival(key, one) or ArrivalTime(one.updated, not one.vector)
             for one in entry.versions
             if one is version or is_same_state(one, version)
         )
 
-    def _find_recorded_arrival(self, key: bytes, version: Version) -> Arrival | None:
+    def _find_recorded_arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
         return self._stored.find(key, version.dot) or self._pending(key, version)
 
-    def _pending(self, key: bytes, version: Version) -> Arrival | None:
+    def _pending(self, key: bytes, version: Version) -> ArrivalTime | None:
         """Return the arrival recorded by an earlier operation of the same commit."""
         if not self._draft.operations:
             return None
@@ -161,7 +161,7 @@ class ArrivalRecorder:
         return None if entry is None else arrival_in(entry.versions[0])
 
 
-def _needs_record(version: Version, arrival: Arrival, before: tuple[Version, ...]) -> bool:
+def _needs_record(version: Version, arrival: ArrivalTime, before: tuple[Version, ...]) -> bool:
     """Whether a new version needs a record."""
     if arrival.when_ms != default_arrival(version, is_deletion=version.deleted):
         return True

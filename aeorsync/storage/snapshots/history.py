@@ -14,7 +14,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Kind, Version
-from aeorsync.storage.commit.arrivals import Arrival
+from aeorsync.storage.commit.arrivals import ArrivalTime
 from aeorsync.storage.commit.given_up import End, PastVersion
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.repository import Repository
@@ -145,7 +145,7 @@ def losing_versions(repository: Repository, view: View, path: TreePath) -> Itera
                 if repository.policies.at(path).needs_manual_resolution
                 else "given up"
             )
-            yield PastVersion(loser, when, end, arrival=Arrival(loser.updated))
+            yield PastVersion(loser, when, end, arrival=ArrivalTime(loser.updated))
 
 
 def discarded_versions(

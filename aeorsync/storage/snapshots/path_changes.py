@@ -17,7 +17,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
-from aeorsync.storage.commit.arrivals import Arrival, Arrivals, record_key
+from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals, record_key
 from aeorsync.storage.commit.given_up import PastVersion, sides_inside
 from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
 from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
@@ -78,7 +78,7 @@ class PastReader:
             sight.winner.updated if skipped else _previous_ms(sight.winner, replaced),
         )
 
-    def arrival(self, key: bytes, version: Version) -> Arrival | None:
+    def arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
         """Return the recorded arrival of a version of a path."""
         return self._arrivals.find(key, version.dot) if self._may_have_arrival(key) else None
 

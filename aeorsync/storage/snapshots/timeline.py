@@ -15,7 +15,7 @@ from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
-from aeorsync.storage.commit.arrivals import Arrival, Arrivals
+from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals
 from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_inside
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.tree.snapshot_records import REPLACED
@@ -116,7 +116,7 @@ def _add_entry(line: Timeline, key: bytes, entry: Entry, arrivals: Arrivals) -> 
             line.add(PastVersion(held, version.updated, "deleted", line.ended_ms, arrival))
         # A version that another version superseded was saved as replaced.
         elif any(is_same_state(version, shown) for shown in (sight.winner, *sight.losers)):
-            arrival = arrival or Arrival(version.updated, not version.vector)
+            arrival = arrival or ArrivalTime(version.updated, not version.vector)
             line.add_current(PastVersion(version, version.updated, "replaced", arrival=arrival))
 
 
