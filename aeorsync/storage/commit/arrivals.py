@@ -53,7 +53,7 @@ def default_arrival(version: Version, *, is_deletion: bool) -> int:
     return min(version.updated, max(version.created, changed))
 
 
-class Arrivals:
+class ArrivalReader:
     """Reads the arrival records of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:

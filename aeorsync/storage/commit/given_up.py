@@ -40,7 +40,7 @@ from aeorsync.core.merge import (
 )
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
-from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals, default_arrival
+from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader, default_arrival
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
@@ -186,7 +186,7 @@ def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
 
 
 def sides_inside(
-    view: View, path: TreePath, arrivals: Arrivals
+    view: View, path: TreePath, arrivals: ArrivalReader
 ) -> Iterator[tuple[bytes, PastVersion]]:
     """Yield the live sides of resolved conflicts at and below a path, with their keys.
 

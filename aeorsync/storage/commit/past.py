@@ -43,7 +43,7 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
-from aeorsync.storage.commit.arrivals import Arrivals
+from aeorsync.storage.commit.arrivals import ArrivalReader
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     PastVersion,
@@ -190,7 +190,7 @@ def replaced_version_key(key: bytes, version: Version) -> bytes | None:
 
 def past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the files and symlinks that were replaced, deleted or discarded at a path."""
-    arrivals = Arrivals(view)
+    arrivals = ArrivalReader(view)
     for one in _past_versions(view, path):
         if one.end == "replaced":
             yield one

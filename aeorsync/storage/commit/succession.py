@@ -18,7 +18,7 @@ from aeorsync.core.merge import (
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
     ArrivalTime,
-    Arrivals,
+    ArrivalReader,
     NewVersion,
     arrival_in,
     default_arrival,
@@ -70,7 +70,7 @@ class ArrivalRecorder:
         """``is_kept`` returns whether the operation retains a version as replaced."""
         self._draft = draft
         self._is_kept = is_kept
-        self._stored = Arrivals(draft.view)
+        self._stored = ArrivalReader(draft.view)
         self._new: list[NewVersion] = []
 
     def note(self, key: bytes, before: Entry | None, after: Entry) -> None:

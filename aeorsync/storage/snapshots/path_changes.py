@@ -17,7 +17,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
-from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals, record_key
+from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader, record_key
 from aeorsync.storage.commit.given_up import PastVersion, sides_inside
 from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
 from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
@@ -52,7 +52,7 @@ class PastReader:
         """Prepare to read the changes before a time."""
         self._view, self._before_ms = view, before_ms
         self._first_late_name = _STAMP % min(make_stamp(before_ms), MAX_STAMP)
-        self._arrivals = Arrivals(view)
+        self._arrivals = ArrivalReader(view)
         self._records = KeyFinder(view.head.graves, view.cache.read)
         self._directory, self._has_arrivals = b"", False
 

@@ -15,7 +15,7 @@ from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
-from aeorsync.storage.commit.arrivals import ArrivalTime, Arrivals
+from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader
 from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_inside
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.tree.snapshot_records import REPLACED
@@ -91,7 +91,7 @@ class Timeline:
 
 def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes, Entry, Timeline]]:
     """Yield the key, entry and timeline of a path and of each path below it."""
-    arrivals = Arrivals(view)
+    arrivals = ArrivalReader(view)
     past: defaultdict[bytes, Timeline] = defaultdict(lambda: Timeline(when_ms))
     for place, data in kept_inside(view, REPLACED, path):
         key = place[len(REPLACED) :].rpartition(b"\0")[0]
@@ -107,7 +107,7 @@ def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes,
         yield key, entry, line
 
 
-def _add_entry(line: Timeline, key: bytes, entry: Entry, arrivals: Arrivals) -> None:
+def _add_entry(line: Timeline, key: bytes, entry: Entry, arrivals: ArrivalReader) -> None:
     sight = visible_versions(entry)
     for version in entry.versions:
         arrival = arrivals.find(key, version.dot)
