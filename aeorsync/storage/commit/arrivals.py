@@ -68,12 +68,12 @@ class ArrivalReader:
             if not ranges:
                 return None
             first_key, last_key, record = ranges[0]
-            self._last = first_key, last_key, arrival_in(record)
+            self._last = first_key, last_key, arrival_from_record(record)
         first, _, arrival = self._last
         return arrival if first <= start else None
 
 
-def arrival_in(record: Version) -> ArrivalTime:
+def arrival_from_record(record: Version) -> ArrivalTime:
     """Return the arrival that a record holds."""
     return ArrivalTime(record.mtime // _NS_PER_MS, record.executable)
 

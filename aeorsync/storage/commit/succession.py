@@ -20,7 +20,7 @@ from aeorsync.storage.commit.arrivals import (
     ArrivalTime,
     ArrivalReader,
     NewVersion,
-    arrival_in,
+    arrival_from_record,
     default_arrival,
     record_key,
     records_of,
@@ -158,7 +158,7 @@ class ArrivalRecorder:
         if not self._draft.operations:
             return None
         entry = self._draft.entry(record_key(key, version.dot))
-        return None if entry is None else arrival_in(entry.versions[0])
+        return None if entry is None else arrival_from_record(entry.versions[0])
 
 
 def _needs_record(version: Version, arrival: ArrivalTime, before: tuple[Version, ...]) -> bool:
