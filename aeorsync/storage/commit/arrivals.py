@@ -88,7 +88,7 @@ def is_record(key: bytes) -> bool:
     return range_records.is_record(_KIND, key)
 
 
-def records_of(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
+def build_arrival_records(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
     """Yield the keys and states of the records for all versions that one operation has written."""
     ordered = sorted((directory_of(key), dot, key, arrival) for key, dot, arrival in versions)
     for (_, _, arrival), run in groupby(ordered, lambda one: (one[0], one[1][0], one[3])):

@@ -23,7 +23,7 @@ from aeorsync.storage.commit.arrivals import (
     arrival_from_record,
     default_arrival,
     record_key,
-    records_of,
+    build_arrival_records,
 )
 from aeorsync.storage.commit.draft import Draft
 
@@ -95,7 +95,7 @@ class ArrivalRecorder:
             self._write(self._new)
 
     def _write(self, versions: list[NewVersion]) -> None:
-        for tombstone_key, state in records_of(versions):
+        for tombstone_key, state in build_arrival_records(versions):
             self._draft.write_leading_tombstone(tombstone_key, state)
 
     def _written_ms(self, version: Version) -> int:
