@@ -96,9 +96,9 @@ def build_arrival_records(versions: Iterable[NewVersion]) -> Iterator[tuple[byte
         (_, first, _, _), (_, last, key, _) = rows[0], rows[-1]
         tombstone_key = record_key(key, last)
         if arrival is not None and len(tombstone_key) < MAX_PATH:
-            yield tombstone_key, _record(first, arrival)
+            yield tombstone_key, _record_state(first, arrival)
 
 
-def _record(first: Dot, arrival: ArrivalTime) -> State:
+def _record_state(first: Dot, arrival: ArrivalTime) -> State:
     mtime = arrival.when_ms * _NS_PER_MS
     return range_records.record_state(first, executable=arrival.is_first, mtime=mtime)
