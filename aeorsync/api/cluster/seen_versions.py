@@ -63,7 +63,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.confirmations import Confirmations, confirm
+from aeorsync.storage.commit.confirmations import Confirmations, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions
@@ -148,7 +148,7 @@ async def deletions(call: Call) -> Json[DeletionsReply]:
         return json_response(reply)
 
     def operation(draft: Draft) -> None:
-        confirm(draft, [key for key, entry in entries.items() if draft.entry(key) == entry])
+        confirm_deletions(draft, [key for key, entry in entries.items() if draft.entry(key) == entry])
 
     return await call.commit(
         lambda by: node.repository.commit(operation, by), lambda _: json_response(reply)

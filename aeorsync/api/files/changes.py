@@ -137,7 +137,7 @@ async def prepare_delete(
             draft, path, recursive=recursive, conditions=conditions, access=call.caller.access
         )
         if is_confirmed:
-            confirmations.confirm(draft)
+            confirmations.confirm_deletions(draft)
         return kind
 
     await snapshot_before_delete(call, path)

@@ -19,7 +19,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 _KIND: Final = b"confirmed"
 
 
-def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
+def confirm_deletions(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
     """Confirm the deletions at ``keys``, or by default all those of the current operation.
 
     The caller must have checked that the client may delete these paths.

@@ -366,7 +366,7 @@ def restore_moment(
     for then in found:
         if then.versions:
             _write_back(draft, then, access, is_top=then.path == path)
-    confirmations.confirm(draft)
+    confirmations.confirm_deletions(draft)
     return found
 
 

@@ -202,7 +202,7 @@ def _apply_plan(
         elif entry is not None:
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
-    confirmations.confirm(draft)
+    confirmations.confirm_deletions(draft)
     return RestoreResult(len(steps), before, replaced, private)
 
 
