@@ -63,7 +63,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.confirmations import Confirmations, confirm_deletions
+from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions
@@ -175,7 +175,7 @@ def _confirmed_deletions(
 ) -> list[str]:
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
-        records, found = Confirmations(view), _deletions(node, view, versions, access)
+        records, found = ConfirmationReader(view), _deletions(node, view, versions, access)
         return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
 
 

@@ -42,7 +42,7 @@ def is_record(key: bytes) -> bool:
     return range_records.is_record(_KIND, key)
 
 
-class Confirmations:
+class ConfirmationReader:
     """Reads the confirmations of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
