@@ -39,7 +39,7 @@ MAX_OPEN_VERSIONS = 64
 
 _MAX_SINGLE_INSERTS = 32
 """Up to this many new keys are inserted one by one. With more, the whole list is sorted."""
-_MAX_READ = 20_000
+_MAX_CACHED_ENTRIES = 20_000
 """Maximum number of the view's entries that a draft caches."""
 
 
@@ -198,7 +198,7 @@ class Draft:
             return self._replaced[key]
         if key in self._read:
             return self._read[key]
-        if len(self._read) >= _MAX_READ:
+        if len(self._read) >= _MAX_CACHED_ENTRIES:
             self._read.clear()
         data = self._live.get(key) or self._dead.get(key)
         entry = self._read[key] = None if data is None else decode_entry(data)
