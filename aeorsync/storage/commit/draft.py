@@ -310,7 +310,7 @@ class Draft:
         """
         key = to_key(path)
         if len(key) >= MAX_PATH:
-            raise _too_long(key)
+            raise _path_too_long_error(key)
         entry = self.entry(key)
         if context is None:
             context = entry.context if entry else ()
@@ -331,7 +331,7 @@ class Draft:
     def write_first_version(self, key: bytes, state: State, context: Vector = ()) -> Version:
         """Add the first version of a path for which `is_key_unused` is true; see `write`."""
         if len(key) >= MAX_PATH:
-            raise _too_long(key)
+            raise _path_too_long_error(key)
         if context:
             self._detect_copied_database(context)
         version = self._create_version(state, context)
@@ -578,7 +578,7 @@ class Draft:
         return Edit(entry, encode_entry(entry), kind_of(was), kind_of(now), is_live, has_turned)
 
 
-def _too_long(key: bytes) -> BadRequestError:
+def _path_too_long_error(key: bytes) -> BadRequestError:
     return BadRequestError(f"{from_key(key)[:100]}... would be longer than {MAX_PATH} bytes")
 
 
