@@ -48,7 +48,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 Tombstone: TypeAlias = tuple[bytes | None, State]
 """The key and state of a record. The key is None for a system path or a path that is too long."""
 
-End: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
+EndReason: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
 """The reason why a version is not visible to readers."""
 
 _COPY: Final = "copy."
@@ -69,7 +69,7 @@ class PastVersion(msgspec.Struct, frozen=True):
     # and node of the deletion or discard instead.
     version: Version
     until: int  # when it stopped being visible, in milliseconds since the Unix epoch
-    end: End
+    end: EndReason
     since: int = 0  # when the previous version stopped being visible, if known
     arrival: ArrivalTime | None = None  # as recorded, see `storage.commit.arrivals`
 

@@ -15,7 +15,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.storage.commit.arrivals import ArrivalTime
-from aeorsync.storage.commit.given_up import End, PastVersion
+from aeorsync.storage.commit.given_up import EndReason, PastVersion
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree import move_records
@@ -140,7 +140,7 @@ def losing_versions(repository: Repository, view: View, path: TreePath) -> Itera
     when = max(version.updated for version in entry.versions)
     for loser in visible_versions(entry).losers:
         if not loser.deleted and loser.kind != Kind.DIRECTORY:
-            end: End = (
+            end: EndReason = (
                 "in conflict"
                 if repository.policies.at(path).needs_manual_resolution
                 else "given up"
