@@ -28,7 +28,7 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError
-from aeorsync.storage.commit.given_up import Tombstone, tombstones_of
+from aeorsync.storage.commit.given_up import Tombstone, resolution_records
 from aeorsync.storage.commit.path_state import State, kind_of, live_versions, state_of
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
@@ -374,7 +374,7 @@ class Draft:
         """Replace an entry, after storing the records needed to undo the replacement."""
         # The records go first in the feed, so peers receive them before the resolved conflict.
         if before is not None:
-            self.write_tombstones(tombstones_of(key, before, after))
+            self.write_tombstones(resolution_records(key, before, after))
         self._set(key, after, via)
 
     def forget(self, key: bytes, entry: Entry) -> bool:

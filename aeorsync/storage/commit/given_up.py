@@ -103,7 +103,7 @@ def discarded_version_key(key: bytes, version_id: str) -> bytes | None:
     return _record_key(GIVEN_UP, key, version_id)
 
 
-def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone]:
+def resolution_records(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone]:
     """Yield the records to store when a change fully or partly resolves a conflict."""
     if is_purged(before, after):
         return
