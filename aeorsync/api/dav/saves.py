@@ -35,7 +35,7 @@ from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.bridge import await_result
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
-from aeorsync.storage.commit.given_up import discarded_version_key, tombstone_of
+from aeorsync.storage.commit.given_up import discarded_version_key, discarded_version_record
 from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
@@ -170,7 +170,7 @@ class Client:
             return
         displaced, unread = self._displaced(source.path), source.unread[:MAX_OPEN_VERSIONS]
         if unread:
-            draft.write_tombstones(tombstone_of(to_key(source.path), one) for one in unread)
+            draft.write_tombstones(discarded_version_record(to_key(source.path), one) for one in unread)
             moved_to = b"" if to is None else self._path_digest(to)
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)

@@ -26,7 +26,7 @@ from aeorsync.storage.changes.permissions import (
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
-    tombstone_of,
+    discarded_version_record,
     tombstone_of_copy,
     tombstones_of_sides,
 )
@@ -237,7 +237,7 @@ def undo_resolution(
     if resolving_version is None:
         raise ConflictError(f"{path} was changed since then; nothing was changed")
     if not resolving_version.deleted and not any(is_same_state(resolving_version, side) for side in resolved.sides):
-        draft.write_tombstones([tombstone_of(key, resolving_version)])
+        draft.write_tombstones([discarded_version_record(key, resolving_version)])
     _make_parent(draft, path)
     context = Entry((resolving_version,)).context
     sides = sorted(resolved.sides, key=lambda side: side.rank)

@@ -108,12 +108,12 @@ def resolution_records(key: bytes, before: Entry, after: Entry) -> Iterator[Tomb
     if is_purged(before, after):
         return
     for version in discarded_versions(before, after):
-        yield tombstone_of(key, version)
+        yield discarded_version_record(key, version)
     for successor, sides in conflict_resolutions(before, after):
         yield from tombstones_of_sides(key, successor, sides)
 
 
-def tombstone_of(key: bytes, version: Version) -> Tombstone:
+def discarded_version_record(key: bytes, version: Version) -> Tombstone:
     """Return the record that stores a discarded version."""
     state = state_of(version, deleted=True, author=version.author)
     return discarded_version_key(key, version.id), state

@@ -50,7 +50,7 @@ from aeorsync.storage.commit.given_up import (
     alive_as,
     as_named,
     given_up_at,
-    tombstone_of,
+    discarded_version_record,
 )
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.commit.succession import (
@@ -284,7 +284,7 @@ class ConflictBases:
             known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None
             if base and visible_versions(after).losers and self._touch([base.content]):
-                draft.write_tombstones([tombstone_of(key, base)])
+                draft.write_tombstones([discarded_version_record(key, base)])
 
     def _cache_replaced_version(self, key: bytes, version: Version) -> None:
         record_key = (key, version.content.hash)
