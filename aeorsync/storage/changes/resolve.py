@@ -28,7 +28,7 @@ from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
     discarded_version_record,
     tombstone_of_copy,
-    tombstones_of_sides,
+    conflict_side_records,
 )
 from aeorsync.storage.commit.path_state import is_leaf, state_of
 
@@ -144,7 +144,7 @@ def keep_both(
     key, version = to_key(path), draft.write(path, state)
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
-        draft.write_tombstones(tombstones_of_sides(key, version, sides))
+        draft.write_tombstones(conflict_side_records(key, version, sides))
     draft.write_tombstones(
         tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies
     )

@@ -110,7 +110,7 @@ def resolution_records(key: bytes, before: Entry, after: Entry) -> Iterator[Tomb
     for version in discarded_versions(before, after):
         yield discarded_version_record(key, version)
     for successor, sides in conflict_resolutions(before, after):
-        yield from tombstones_of_sides(key, successor, sides)
+        yield from conflict_side_records(key, successor, sides)
 
 
 def discarded_version_record(key: bytes, version: Version) -> Tombstone:
@@ -119,7 +119,7 @@ def discarded_version_record(key: bytes, version: Version) -> Tombstone:
     return discarded_version_key(key, version.id), state
 
 
-def tombstones_of_sides(
+def conflict_side_records(
     key: bytes, successor: Version, sides: Sequence[Version]
 ) -> Iterator[Tombstone]:
     """Yield the records that store the sides of a conflict resolved by ``successor``."""

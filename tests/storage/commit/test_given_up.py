@@ -19,7 +19,7 @@ from aeorsync.storage.commit.given_up import (
     discarded_version_key,
     find_settlement,
     given_up_at,
-    tombstones_of_sides,
+    conflict_side_records,
 )
 from aeorsync.storage.commit.past import MAX_BASE
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
@@ -104,7 +104,7 @@ def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node)
 )
 def test_filter_that_passes_a_path_also_passes_its_history(node, included, passes) -> None:
     key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
-    sides = dict(tombstones_of_sides(key, version, [version]))
+    sides = dict(conflict_side_records(key, version, [version]))
     for place in (
         discarded_version_key(key, "1f-1"),
         past.replaced_version_key(key, version),
