@@ -27,7 +27,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
     discarded_version_record,
-    tombstone_of_copy,
+    conflict_copy_record,
     conflict_side_records,
 )
 from aeorsync.storage.commit.path_state import is_leaf, state_of
@@ -146,7 +146,7 @@ def keep_both(
         # The draft cannot detect a conflict between a file and the contents of a folder.
         draft.write_tombstones(conflict_side_records(key, version, sides))
     draft.write_tombstones(
-        tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies
+        conflict_copy_record(key, version, copy.path, copy.version) for copy in copies
     )
     return version, copies
 

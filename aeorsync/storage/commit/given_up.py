@@ -129,7 +129,7 @@ def conflict_side_records(
         yield record_key, state_of(side, deleted=True, author=side.author)
 
 
-def tombstone_of_copy(key: bytes, successor: Version, path: TreePath, copy: Version) -> Tombstone:
+def conflict_copy_record(key: bytes, successor: Version, path: TreePath, copy: Version) -> Tombstone:
     """Return the record that locates a copy made when ``successor`` resolved a conflict."""
     return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _link_to(path)
 
