@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.knowledge import is_within, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import former_names, is_kept, tombstone_of_name
+from aeorsync.storage.commit.given_up import former_names, is_kept, former_id_record
 from aeorsync.storage.commit.path_state import state_of
 
 
@@ -80,7 +80,7 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
     if not had_seen or not remaining or remaining[0].deleted:
         return False
     kept = keep_only_versions(draft, path, entry, remaining, base)
-    draft.write_tombstones([tombstone_of_name(to_key(path), kept, remaining[0])])
+    draft.write_tombstones([former_id_record(to_key(path), kept, remaining[0])])
     return True
 
 

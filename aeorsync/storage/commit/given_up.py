@@ -134,7 +134,7 @@ def conflict_copy_record(key: bytes, successor: Version, path: TreePath, copy: V
     return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _link_to(path)
 
 
-def tombstone_of_name(key: bytes, successor: Version, former: Version) -> Tombstone:
+def former_id_record(key: bytes, successor: Version, former: Version) -> Tombstone:
     """Return the record that identifies ``successor`` as a rewrite of ``former``."""
     return _record_key(SETTLED, key, successor.id + _FORMER), _link_to(former.id)
 
