@@ -139,7 +139,7 @@ def former_id_record(key: bytes, successor: Version, former: Version) -> Tombsto
     return _record_key(SETTLED, key, successor.id + _FORMER), _link_to(former.id)
 
 
-def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
+def was_rewritten(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
     """Whether a version was rewritten when another version was deleted."""
     record_key = _record_key(SETTLED, key, version.id + _FORMER)
     return record_key is not None and find(record_key) is not None
