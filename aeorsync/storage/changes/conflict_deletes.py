@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.knowledge import is_within, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import former_names, was_rewritten, former_id_record
+from aeorsync.storage.commit.given_up import former_dots, was_rewritten, former_id_record
 from aeorsync.storage.commit.path_state import state_of
 
 
@@ -49,7 +49,7 @@ def extend_base(
         for version in entry.versions
         if not version.deleted
         and not covers(base, version.dot)
-        and any(covers(base, dot) for dot in former_names(draft.entry, key, version, author))
+        and any(covers(base, dot) for dot in former_dots(draft.entry, key, version, author))
     ]
     return reduce(merge_vectors, (version.context for version in again), base)
 

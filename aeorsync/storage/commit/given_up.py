@@ -145,7 +145,7 @@ def was_rewritten(find: Callable[[bytes], Entry | None], key: bytes, version: Ve
     return record_key is not None and find(record_key) is not None
 
 
-def former_names(
+def former_dots(
     find: Callable[[bytes], Entry | None], key: bytes, version: Version, author: int | None
 ) -> Iterator[Dot]:
     """Yield the dots that a version had before it was rewritten, newest first.
