@@ -131,12 +131,12 @@ def conflict_side_records(
 
 def conflict_copy_record(key: bytes, successor: Version, path: TreePath, copy: Version) -> Tombstone:
     """Return the record that locates a copy made when ``successor`` resolved a conflict."""
-    return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _link_to(path)
+    return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _symlink_tombstone(path)
 
 
 def former_id_record(key: bytes, successor: Version, former: Version) -> Tombstone:
     """Return the record that identifies ``successor`` as a rewrite of ``former``."""
-    return _record_key(SETTLED, key, successor.id + _FORMER), _link_to(former.id)
+    return _record_key(SETTLED, key, successor.id + _FORMER), _symlink_tombstone(former.id)
 
 
 def was_rewritten(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
@@ -162,7 +162,7 @@ def former_dots(
         yield _dot(name)
 
 
-def _link_to(target: str) -> State:
+def _symlink_tombstone(target: str) -> State:
     text = target.encode()
     content = Content(content_hash(text), len(text))
     return State(kind=Kind.SYMLINK, deleted=True, content=content, target=target)
