@@ -178,7 +178,7 @@ def is_history_key(key: bytes) -> bool:
     return key.startswith(HISTORY_PREFIXES)
 
 
-def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
+def list_discarded_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the retained discarded versions of a path, in no particular order."""
     for name, tombstone in _list_path_records(view, GIVEN_UP, path):
         if _ID.match(name):

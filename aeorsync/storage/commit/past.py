@@ -49,7 +49,7 @@ from aeorsync.storage.commit.given_up import (
     PastVersion,
     alive_as,
     as_named,
-    given_up_at,
+    list_discarded_versions,
     discarded_version_record,
 )
 from aeorsync.storage.commit.path_state import state_of
@@ -222,7 +222,7 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
             version = msgspec.structs.replace(one, deleted=False)
             yield PastVersion(version, one.updated, "deleted", since)
     # A restore may both retain the version that it replaces and resolve a conflict.
-    yield from (one for one in given_up_at(view, path) if one.version.dot not in known)
+    yield from (one for one in list_discarded_versions(view, path) if one.version.dot not in known)
 
 
 def find_past(view: View, path: TreePath, version_id: str) -> Version | None:

@@ -18,7 +18,7 @@ from aeorsync.storage.commit import past
 from aeorsync.storage.commit.given_up import (
     discarded_version_key,
     find_settlement,
-    given_up_at,
+    list_discarded_versions,
     conflict_side_records,
 )
 from aeorsync.storage.commit.past import MAX_BASE
@@ -32,7 +32,7 @@ from tests.support.repositories import do, entry_at, exchange, files, get, put
 
 def kept(node: Repository, path: str = "/f") -> list[bytes]:
     with node.view() as view:
-        return sorted(text(node, one.version) for one in given_up_at(view, path))
+        return sorted(text(node, one.version) for one in list_discarded_versions(view, path))
 
 
 def collect(node: Repository, clock: FakeClock) -> None:
@@ -68,7 +68,7 @@ def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, 
     exchange(node, other)
     assert (files(node), files(other), kept(node)) == ({}, {}, [b"new"])
     with other.view() as view:
-        [known] = given_up_at(view, "/f")
+        [known] = list_discarded_versions(view, "/f")
     assert known.version.content.hash == content_hash(b"new")
 
 
