@@ -185,7 +185,7 @@ def list_discarded_versions(view: View, path: TreePath) -> Iterator[PastVersion]
             yield PastVersion(alive_as(tombstone, name), tombstone.updated, "given up")
 
 
-def sides_inside(
+def list_resolved_sides(
     view: View, path: TreePath, arrivals: ArrivalReader
 ) -> Iterator[tuple[bytes, PastVersion]]:
     """Yield the live sides of resolved conflicts at and below a path, with their keys.

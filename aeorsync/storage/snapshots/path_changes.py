@@ -18,7 +18,7 @@ from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
 from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader, record_key
-from aeorsync.storage.commit.given_up import PastVersion, sides_inside
+from aeorsync.storage.commit.given_up import PastVersion, list_resolved_sides
 from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
 from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
 from aeorsync.storage.tree.views import View
@@ -103,7 +103,7 @@ class PastReader:
         prefix = SETTLED + key + b"\0"
         if not (self._records.first(prefix) or b"").startswith(prefix):
             return []
-        sides = sides_inside(self._view, from_key(key), self._arrivals)
+        sides = list_resolved_sides(self._view, from_key(key), self._arrivals)
         return [side for side_key, side in sides if side_key == key]
 
     def _arrived_in_order(self, key: bytes, present: Version, rows: list[_Row]) -> bool:

@@ -16,7 +16,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader
-from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_inside
+from aeorsync.storage.commit.given_up import PastVersion, kept_inside, list_resolved_sides
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View
@@ -99,7 +99,7 @@ def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes,
         if (one := parse(place, data, line.ended_ms)) is not None:
             line.ended_ms = max(line.ended_ms, one.until)
             line.add(replace(one, arrival=arrivals.find(key, one.version.dot)))
-    for key, one in sides_inside(view, path, arrivals):
+    for key, one in list_resolved_sides(view, path, arrivals):
         past[key].add(one)
     for key, entry in _entries(view, path):
         line = past.pop(key) if key in past else Timeline(when_ms)
