@@ -182,7 +182,7 @@ def list_discarded_versions(view: View, path: TreePath) -> Iterator[PastVersion]
     """Yield the retained discarded versions of a path, in no particular order."""
     for name, tombstone in _list_path_records(view, GIVEN_UP, path):
         if _ID.match(name):
-            yield PastVersion(alive_as(tombstone, name), tombstone.updated, "given up")
+            yield PastVersion(version_from_tombstone(tombstone, name), tombstone.updated, "given up")
 
 
 def list_resolved_sides(
@@ -203,12 +203,12 @@ def list_resolved_sides(
         version_id = side["id"] if is_discarded else successor
         if _ID.match(version_id):
             tombstone = visible_versions(decode_entry(data)).winner
-            version = alive_as(as_named(tombstone, side), version_id)
+            version = version_from_tombstone(as_named(tombstone, side), version_id)
             arrival = arrivals.find(key, _dot(side["id"]))
             yield key, PastVersion(version, tombstone.updated, "replaced", arrival=arrival)
 
 
-def alive_as(tombstone: Version, version_id: str) -> Version:
+def version_from_tombstone(tombstone: Version, version_id: str) -> Version:
     """Return the version that a tombstone stores, with its original id."""
     incarnation, n = _dot(version_id)
     return msgspec.structs.replace(tombstone, deleted=False, incarnation=incarnation, n=n)
