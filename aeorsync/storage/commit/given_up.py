@@ -159,7 +159,7 @@ def former_dots(
         if entry is None or author not in {None, entry.versions[0].author}:
             return
         name = entry.versions[0].target
-        yield _dot(name)
+        yield _dot_from_id(name)
 
 
 def _symlink_tombstone(target: str) -> State:
@@ -204,17 +204,17 @@ def list_resolved_sides(
         if _ID.match(version_id):
             tombstone = visible_versions(decode_entry(data)).winner
             version = version_from_tombstone(as_named(tombstone, side), version_id)
-            arrival = arrivals.find(key, _dot(side["id"]))
+            arrival = arrivals.find(key, _dot_from_id(side["id"]))
             yield key, PastVersion(version, tombstone.updated, "replaced", arrival=arrival)
 
 
 def version_from_tombstone(tombstone: Version, version_id: str) -> Version:
     """Return the version that a tombstone stores, with its original id."""
-    incarnation, n = _dot(version_id)
+    incarnation, n = _dot_from_id(version_id)
     return msgspec.structs.replace(tombstone, deleted=False, incarnation=incarnation, n=n)
 
 
-def _dot(version_id: str) -> Dot:
+def _dot_from_id(version_id: str) -> Dot:
     incarnation, _, n = version_id.partition("-")
     return int(incarnation, 16), int(n, 16)
 
