@@ -203,7 +203,7 @@ def list_resolved_sides(
         version_id = side["id"] if is_discarded else successor
         if _ID.match(version_id):
             tombstone = visible_versions(decode_entry(data)).winner
-            version = version_from_tombstone(as_named(tombstone, side), version_id)
+            version = version_from_tombstone(with_stamp_from_name(tombstone, side), version_id)
             arrival = arrivals.find(key, _dot_from_id(side["id"]))
             yield key, PastVersion(version, tombstone.updated, "replaced", arrival=arrival)
 
@@ -219,7 +219,7 @@ def _dot_from_id(version_id: str) -> Dot:
     return int(incarnation, 16), int(n, 16)
 
 
-def as_named(tombstone: Version, name: re.Match[str], **changes: object) -> Version:
+def with_stamp_from_name(tombstone: Version, name: re.Match[str], **changes: object) -> Version:
     """Return the version in a tombstone, with the stamp and node encoded in its name."""
     # Prevent a peer from introducing a future stamp through a name.
     stamp = min(int(name["stamp"], 16), tombstone.stamp)
@@ -242,7 +242,7 @@ def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConf
             continue
         if side is not None:
             count = int(side["count"], 16)
-            sides.append(as_named(tombstone, side, deleted=side["deleted"] is not None))
+            sides.append(with_stamp_from_name(tombstone, side, deleted=side["deleted"] is not None))
         elif rest.startswith(_COPY) and tombstone.target:
             copies.append((TreePath(tombstone.target), rest.removeprefix(_COPY)))
     # Some sides may not have arrived yet, or may already have expired.

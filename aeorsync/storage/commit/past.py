@@ -48,7 +48,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     PastVersion,
     version_from_tombstone,
-    as_named,
+    with_stamp_from_name,
     list_discarded_versions,
     discarded_version_record,
 )
@@ -241,7 +241,7 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
     if name is None:
         return None
     tombstone = visible_versions(decode_entry(data)).winner
-    version = version_from_tombstone(as_named(tombstone, name), name["id"])
+    version = version_from_tombstone(with_stamp_from_name(tombstone, name), name["id"])
     if name["deleted"]:
         return PastVersion(version, version.updated, "deleted", since)
     return PastVersion(version, tombstone.updated, "replaced")
