@@ -192,7 +192,7 @@ def list_resolved_sides(
 
     A side that was not discarded has the id of the version that succeeds it.
     """
-    for record_key, data in kept_inside(view, SETTLED, path):
+    for record_key, data in list_history_records(view, SETTLED, path):
         key, _, name = record_key[len(SETTLED) :].rpartition(b"\0")
         successor, _, rest = name.decode().partition(".")
         side = _SIDE.match(rest)
@@ -226,7 +226,7 @@ def with_stamp_from_name(tombstone: Version, name: re.Match[str], **changes: obj
     return msgspec.structs.replace(tombstone, stamp=stamp, node=int(name["node"], 16), **changes)
 
 
-def kept_inside(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
+def list_history_records(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
     """Yield the tombstones under a prefix that belong to a path or its descendants."""
     folder = from_key(prefix[:-1]) + path.rstrip("/")
     return view.tombstones(TreePath(folder), system=True)

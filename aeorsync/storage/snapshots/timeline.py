@@ -16,7 +16,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader
-from aeorsync.storage.commit.given_up import PastVersion, kept_inside, list_resolved_sides
+from aeorsync.storage.commit.given_up import PastVersion, list_history_records, list_resolved_sides
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View
@@ -93,7 +93,7 @@ def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes,
     """Yield the key, entry and timeline of a path and of each path below it."""
     arrivals = ArrivalReader(view)
     past: defaultdict[bytes, Timeline] = defaultdict(lambda: Timeline(when_ms))
-    for place, data in kept_inside(view, REPLACED, path):
+    for place, data in list_history_records(view, REPLACED, path):
         key = place[len(REPLACED) :].rpartition(b"\0")[0]
         line = past[key]
         if (one := parse(place, data, line.ended_ms)) is not None:
