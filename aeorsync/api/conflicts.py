@@ -56,7 +56,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
 from aeorsync.storage.changes.resolve import ConflictCopy, discard_version, keep_both, no_conflict_error, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
+from aeorsync.storage.commit.given_up import ResolvedConflict, find_resolved_conflict
 from aeorsync.storage.repository import Conflict
 from aeorsync.storage.snapshots.history import history
 from aeorsync.wire import limits
@@ -297,7 +297,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
 
     def find() -> ResolvedConflict | None:
         with node.repository.view() as view:
-            return find_settlement(view, path, version_id)
+            return find_resolved_conflict(view, path, version_id)
 
     known = await bridge.run(find)
     if known is None:

@@ -232,7 +232,7 @@ def list_history_records(view: View, prefix: bytes, path: TreePath) -> Iterator[
     return view.tombstones(TreePath(folder), system=True)
 
 
-def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConflict | None:
+def find_resolved_conflict(view: View, path: TreePath, version_id: str) -> ResolvedConflict | None:
     """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
     for name, tombstone in _list_path_records(view, SETTLED, path):

@@ -14,7 +14,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import SymlinkState, put_symlink
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
-from aeorsync.storage.commit.given_up import find_settlement
+from aeorsync.storage.commit.given_up import find_resolved_conflict
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
@@ -218,7 +218,7 @@ def shown(node: Repository) -> list[Version]:
 def take_back(node: Repository, version: Version) -> list[str]:
     """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
-        known = find_settlement(view, "/f", version.id)
+        known = find_resolved_conflict(view, "/f", version.id)
     return [copy.path for copy in do(node, undo_resolution, "/f", version.id, known)[1]]
 
 

@@ -17,7 +17,7 @@ from aeorsync.storage.chunk_access import DAY_MS
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.given_up import (
     discarded_version_key,
-    find_settlement,
+    find_resolved_conflict,
     list_discarded_versions,
     conflict_side_records,
 )
@@ -83,7 +83,7 @@ def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, cloc
         graves.collect()
         collect(node, clock)
         with node.view() as view:
-            known = find_settlement(view, "/f", settled.id)
+            known = find_resolved_conflict(view, "/f", settled.id)
         can_be_undone = (
             known is not None and not node.lacking([one.content for one in known.sides])[0]
         )

@@ -18,7 +18,7 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import operations, resolve
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.commit.given_up import find_settlement
+from aeorsync.storage.commit.given_up import find_resolved_conflict
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
@@ -165,7 +165,7 @@ class World:
     def do_undo_resolving(self, node: Repository) -> None:
         for path, version_id in self.resolutions[-1:]:
             with node.view() as view:
-                settlement = find_settlement(view, path, version_id)
+                settlement = find_resolved_conflict(view, path, version_id)
             if settlement is not None:
                 do(node, resolve.undo_resolution, path, version_id, settlement)
 

@@ -28,7 +28,7 @@ from aeorsync.storage.changes.operations import (
 )
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import find_settlement
+from aeorsync.storage.commit.given_up import find_resolved_conflict
 from aeorsync.storage.commit.intent import OURS, Intent
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import Seen, require
@@ -246,7 +246,7 @@ async def _undo(run: Small, at: int, path: str, which: int) -> None:
         return
     settled = entry.versions[which % len(entry.versions)]
     with node.repository.view() as view:
-        known = find_settlement(view, parse(path), settled.id)
+        known = find_resolved_conflict(view, parse(path), settled.id)
     # As the API does: the bytes may have been given up before they came here.
     if known is None or node.repository.lacking([side.content for side in known.sides])[0]:
         return
