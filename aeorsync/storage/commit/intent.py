@@ -18,7 +18,7 @@ from aeorsync.errors import ReadOnlyError, StaleError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import is_system_key
 
-Refusal: TypeAlias = Callable[[TreePath], str | None]
+WriteCheck: TypeAlias = Callable[[TreePath], str | None]
 """Returns the reason why a file may not be changed, or None. Called by the writer thread."""
 
 
@@ -68,7 +68,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     """The author, checks and stored response that accompany a change."""
 
     author: int = NO_AUTHOR  # see `core.dots`
-    write_check: Refusal = allow_all  # returns why the author may not change a file
+    write_check: WriteCheck = allow_all  # returns why the author may not change a file
     observer: ChangeObserver | None = (
         None  # observes the change and may reject it before the commit
     )
