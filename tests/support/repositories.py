@@ -12,7 +12,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.storage.snapshots.revisions import Revision
@@ -51,7 +51,7 @@ def put(
     path: str,
     data: bytes,
     base: Vector | None = None,
-    by: Intent = OURS,
+    by: Intent = NODE_INTENT,
     store: Repository | None = None,
     **state: object,
 ) -> Version:

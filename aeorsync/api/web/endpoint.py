@@ -32,7 +32,7 @@ from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
     ACK_TIMEOUT,
@@ -93,7 +93,7 @@ class Call:
     memory: MemoryReservation  # the memory reserved for the request until its response is sent
     # The idempotency state of the request. None for an endpoint without `IDEMPOTENCY_KEY`.
     idempotency: IdempotentRequest | None = None
-    intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
+    intent: Intent = NODE_INTENT  # metadata for all changes of the request; `commit` adds the response
 
     @property
     def path(self) -> TreePath:

@@ -28,7 +28,7 @@ from aeorsync.errors import (
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
 from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeMetadataStore
@@ -179,7 +179,7 @@ class Roster:
             who = "this node" if node_id == self.node_id else f"node {node_id}"
             raise RemovedError(f"{who} {_REMOVED_HINT}")
 
-    async def remove(self, node_id: int, by: Intent = OURS) -> Membership:
+    async def remove(self, node_id: int, by: Intent = NODE_INTENT) -> Membership:
         """Remove a node from the cluster permanently; removing it again changes nothing."""
         if node_id == self.node_id:
             raise ConflictError("a node cannot remove itself; ask another node of the cluster")

@@ -37,7 +37,7 @@ from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, QuorumError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -131,7 +131,7 @@ class Departure:
             problem=self._now.problem or files.problem,
         )
 
-    async def begin(self, by: Intent = OURS) -> None:
+    async def begin(self, by: Intent = NODE_INTENT) -> None:
         """Mark this node as leaving; durable on return.
 
         Calling this again retries the deleted files and old versions that no other node accepted.
@@ -150,7 +150,7 @@ class Departure:
         await bridge.run(self._require_enough)
         await self._set_leaving(by, leaving=True)
 
-    async def stay(self, by: Intent = OURS) -> None:
+    async def stay(self, by: Intent = NODE_INTENT) -> None:
         """Cancel the departure; durable on return."""
         if await bridge.run(self._is_leaving):
             await self._set_leaving(by, leaving=None)

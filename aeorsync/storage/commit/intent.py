@@ -2,7 +2,7 @@
 
     repository.commit(operation, by=intent)
 
-Changes that a node makes on its own use `OURS`. A request has one intent for all its changes
+Changes that a node makes on its own use `NODE_INTENT`. A request has one intent for all its changes
 (`Call.intent`).
 """
 
@@ -95,5 +95,5 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
             self.observer.check(draft)
 
 
-OURS: Final = Intent()
+NODE_INTENT: Final = Intent()
 """The intent of changes that a node makes on its own."""

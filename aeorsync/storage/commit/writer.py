@@ -30,7 +30,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import DetachedEdits, Draft
 from aeorsync.storage.commit.given_up import is_history_key
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.past import ConflictBases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import ContentPlacement
@@ -187,7 +187,7 @@ class Writer:
         self._store_followers = [*self._store_followers, follower]
 
     def submit(
-        self, run: Callable[[Draft], T], by: Intent = OURS, *, alone: bool = False
+        self, run: Callable[[Draft], T], by: Intent = NODE_INTENT, *, alone: bool = False
     ) -> "Future[T]":
         """Run an operation on the draft of the next commit.
 
@@ -207,7 +207,7 @@ class Writer:
         self._worker.call()
         return future
 
-    def run_apart(self, run: Callable[[Draft], T], by: Intent = OURS) -> Callable[[Draft], T]:
+    def run_apart(self, run: Callable[[Draft], T], by: Intent = NODE_INTENT) -> Callable[[Draft], T]:
         """Run a long operation outside the writer, and return an operation that adds its edits.
 
         Other operations are committed in the meantime. If they change anything that the long
@@ -247,7 +247,7 @@ class Writer:
         is_whole = new.seq == old.seq or (bool(rows) and rows[0].seq == old.seq + 1)
         return {row.key for row in rows} if is_whole and new.seq - old.seq <= len(rows) else None
 
-    def dry_run(self, run: Callable[[Draft], object], by: Intent = OURS) -> None:
+    def dry_run(self, run: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:
         """Raise any error that an operation would raise now, but change nothing. Blocking."""
         self.catch_up()
         with self._cache.view() as view:

@@ -24,7 +24,7 @@ from aeorsync.core.auth.users import UserRecord, normalize_username
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.public_links import PublicLinks
@@ -126,7 +126,7 @@ class Accounts:
         return user is not None and user.is_active
 
     def add(
-        self, record: KeyRecord, maker: UUID | None = None, by: Intent = OURS
+        self, record: KeyRecord, maker: UUID | None = None, by: Intent = NODE_INTENT
     ) -> "Future[KeyRecord]":
         """Write a new key, which inherits the limits that its parent key has in that commit.
 
@@ -158,7 +158,7 @@ class Accounts:
         return self._keys.commit(operation, by)
 
     def change(
-        self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = OURS
+        self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = NODE_INTENT
     ) -> "Future[KeyRecord]":
         """Apply ``change`` to the current record of a key, and store the result.
 
@@ -178,7 +178,7 @@ class Accounts:
         return self._keys.commit(operation, by)
 
     def revoke(
-        self, key_ids: Sequence[UUID], by: Intent = OURS, *, with_made: bool = False
+        self, key_ids: Sequence[UUID], by: Intent = NODE_INTENT, *, with_made: bool = False
     ) -> "Future[set[UUID]]":
         """Revoke keys and end their login sessions in one commit.
 
@@ -197,7 +197,7 @@ class Accounts:
 
         return self._keys.commit(operation, by)
 
-    def remove_user(self, user_id: UUID, by: Intent = OURS) -> "Future[None]":
+    def remove_user(self, user_id: UUID, by: Intent = NODE_INTENT) -> "Future[None]":
         """Delete a user and revoke all the user's keys, in one commit.
 
         The future raises `NotFoundError` if there is no such user.
@@ -375,7 +375,7 @@ class Users:
         found = [record for name, record in self.records.all() if name == str(record.user_id)]
         return sorted(found, key=lambda record: (record.created_at, record.user_id))
 
-    def add(self, record: UserRecord, by: Intent = OURS) -> "Future[UserRecord]":
+    def add(self, record: UserRecord, by: Intent = NODE_INTENT) -> "Future[UserRecord]":
         """Write a new user. The future raises `ConflictError` if another user has the name."""
 
         def operation(found: RecordEditor[UserRecord]) -> UserRecord:
@@ -386,7 +386,7 @@ class Users:
         return self.records.commit(operation, by)
 
     def change(
-        self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = OURS
+        self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = NODE_INTENT
     ) -> "Future[UserRecord]":
         """Apply ``change`` to the current record of a user, and store the result.
 

@@ -19,7 +19,7 @@ from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, name, to_key
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import delete_record, put_record
 
@@ -88,7 +88,7 @@ class RecordStore(Generic[R]):
             return not view.has_inside(to_key(self.shape.path))
 
     def commit(
-        self, operation: Callable[["RecordEditor[R]"], T], by: Intent = OURS
+        self, operation: Callable[["RecordEditor[R]"], T], by: Intent = NODE_INTENT
     ) -> "Future[T]":
         """Change records in one commit. The future completes when the commit is durable.
 

@@ -28,7 +28,7 @@ from aeorsync.core.versions import Entry, Version
 from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import read_record
 from aeorsync.storage.store.notes import FLAG, Note, msgpack_encoding
@@ -161,7 +161,7 @@ class Members:
         removed = (one.node_id for one in self.all().values() if one.is_removed)
         return self.left().union(removed)
 
-    def remove(self, node_id: int, by: Intent = OURS) -> None:
+    def remove(self, node_id: int, by: Intent = NODE_INTENT) -> None:
         """Remove a node permanently; durable on return."""
         state = self._store(_Record(node_id, removed=True))
         self._repository.commit(lambda draft: put_file(draft, _path(node_id), state), by).result()

@@ -36,7 +36,7 @@ from aeorsync.core.write_permissions import check_writer_policies
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import (
     FollowedRecords,
@@ -110,7 +110,7 @@ class Policies:
             self._table.renew()
 
     def change(
-        self, folder: TreePath, said: dict[str, object], by: Intent = OURS
+        self, folder: TreePath, said: dict[str, object], by: Intent = NODE_INTENT
     ) -> "Future[Policy]":
         """Update a folder's policy. Fields that are not in ``said`` are unchanged.
 
@@ -139,7 +139,7 @@ class Policies:
 
         return self._repository.commit(operation, by)
 
-    def remove(self, folder: TreePath, by: Intent = OURS) -> "Future[None]":
+    def remove(self, folder: TreePath, by: Intent = NODE_INTENT) -> "Future[None]":
         """Remove a folder's policy, so that the folder inherits from its parents.
 
         The future raises `NotFoundError` if the folder has no policy.

@@ -20,7 +20,7 @@ from aeorsync.core.paths import SYSTEM, join, name
 from aeorsync.errors import RevokedError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.store.notes import DECIMAL, Note
@@ -45,7 +45,7 @@ class Revocations:
         """Return when each certificate was revoked, by serial; ms since the Unix epoch."""
         return self._known.now()
 
-    def add(self, serials: Iterable[int], by: Intent = OURS) -> None:
+    def add(self, serials: Iterable[int], by: Intent = NODE_INTENT) -> None:
         """Revoke certificates; durable on return. Already revoked certificates are skipped."""
         fresh = []
         for serial in dict.fromkeys(serials):

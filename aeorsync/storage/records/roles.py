@@ -20,7 +20,7 @@ from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import (
     FollowedRecords,
@@ -118,7 +118,7 @@ class Roles:
         )
 
     def change(
-        self, node_id: int, said: dict[str, bool | None], by: Intent = OURS
+        self, node_id: int, said: dict[str, bool | None], by: Intent = NODE_INTENT
     ) -> "Future[None]":
         """Change a node's role. Fields not in ``said`` are unchanged, and None clears a field.
 

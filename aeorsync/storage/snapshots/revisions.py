@@ -7,7 +7,7 @@ from typing import Protocol, TypeVar
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.forks import ForkDraft, ForkView
 from aeorsync.storage.tree.snapshot_records import Fork
@@ -27,10 +27,10 @@ class Revision(Protocol):
     ) -> Iterator[bytes | memoryview]:
         """Yield the verified bytes of a file in this revision."""
 
-    def commit(self, operation: Callable[[Draft], T], by: Intent = OURS) -> "Future[T]":
+    def commit(self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> "Future[T]":
         """Run an operation on a draft of this revision."""
 
-    def dry_run(self, operation: Callable[[Draft], object], by: Intent = OURS) -> None:
+    def dry_run(self, operation: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:
         """Raise what `commit` would raise, and change nothing."""
 
 
@@ -59,11 +59,11 @@ class PastRevision:
             )
         return self._repository.read(content, start, stop)
 
-    def commit(self, operation: Callable[[Draft], T], by: Intent = OURS) -> "Future[T]":
+    def commit(self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> "Future[T]":
         """See `Revision`."""
         return self._repository.commit(lambda draft: operation(self._draft(draft)), by)
 
-    def dry_run(self, operation: Callable[[Draft], object], by: Intent = OURS) -> None:
+    def dry_run(self, operation: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:
         """See `Revision`."""
         self._repository.dry_run(lambda draft: operation(self._draft(draft)), by)
 

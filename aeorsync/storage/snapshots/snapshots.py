@@ -22,7 +22,7 @@ from aeorsync.core.versions import Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
@@ -279,7 +279,7 @@ def find_version(
 
 
 def commit(
-    repository: Repository, operation: Callable[[Draft], T], by: Intent = OURS
+    repository: Repository, operation: Callable[[Draft], T], by: Intent = NODE_INTENT
 ) -> "Future[T]":
     """Run an operation that may create snapshots or forks, in a separate commit."""
 

@@ -29,7 +29,7 @@ from aeorsync.storage.changes.operations import (
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import find_resolved_conflict
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import Seen, require
 from tests.tools.simulation.nodes import Claims, Node
@@ -62,7 +62,7 @@ def commit(
     node: Node,
     operation: Callable[[Draft], object],
     seen: Claims | None = None,
-    by: Intent = OURS,
+    by: Intent = NODE_INTENT,
 ) -> Any:  # what the operation returns
     """Run an operation to its end; one that fails leaves nothing."""
     before, is_alone = node.disk.head(), not node.repository.waiting
