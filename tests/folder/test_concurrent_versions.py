@@ -116,7 +116,7 @@ def test_two_users_who_sync_one_folder_in_turns_get_no_conflict(person: Make) ->
     bob.write("plan.txt", "monday")
     sync(bob, ada, eve)
     # However long the test takes, the node sees Bob's saves within one second.
-    with patch.object(past, "SHORTEST_MS", 3_600_000):
+    with patch.object(past, "MIN_LIFETIME_MS", 3_600_000):
         bob.write("plan.txt", "tuesday")
         sync(bob, ada)
         bob.write("plan.txt", "wednesday")

@@ -61,7 +61,7 @@ from aeorsync.storage.commit.succession import (
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
 
-SHORTEST_MS: Final = 1_000
+MIN_LIFETIME_MS: Final = 1_000
 """A version that lasted this long is retained even beyond `MAX_PER_MINUTE`."""
 MAX_PER_MINUTE: Final = 100
 """Retained versions per path and minute, beyond which short-lived versions are dropped."""
@@ -132,7 +132,7 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
             _is_made_from(successor, version)
             and draft.now_ms - successor.updated < HOUR_MS
             and (
-                successor.updated - version.updated >= SHORTEST_MS
+                successor.updated - version.updated >= MIN_LIFETIME_MS
                 or not _is_in_burst(draft, key, version)
             )
             for successor in after.versions
@@ -164,13 +164,13 @@ def _is_seen(draft: Draft, version: Version) -> bool:
     """Whether a version lasted long enough to retain, or is replaced by another author."""
     if version.deleted:
         began = PastVersion(version, version.updated, "deleted").written
-        return version.updated - began >= SHORTEST_MS
+        return version.updated - began >= MIN_LIFETIME_MS
     if version.author != draft.author:
         return True
     # A version that was moved here has no base, and existed at another path before.
     since = version.updated if version.base else min(version.created, version.updated)
     # The time may be in the future if the clock of the writing node is ahead.
-    return abs(draft.now_ms - since) >= SHORTEST_MS
+    return abs(draft.now_ms - since) >= MIN_LIFETIME_MS
 
 
 def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:

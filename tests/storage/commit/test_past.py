@@ -13,7 +13,7 @@ from aeorsync.storage.changes.operations import delete, rename, undelete
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.past import (
     MAX_PER_MINUTE,
-    SHORTEST_MS,
+    MIN_LIFETIME_MS,
     find_past,
     past_versions,
     replaced_version_key,
@@ -112,8 +112,8 @@ def test_versions_are_retained_despite_clock_skew_between_nodes(node, clock, ahe
     there = memory_repository(8, FakeClock(clock.now + ahead_ms))
     put(there, "/f", b"one")
     exchange(node, there)
-    clock.now += 5 * SHORTEST_MS
-    save(node, clock, b"two", b"three", stands=5 * SHORTEST_MS)
+    clock.now += 5 * MIN_LIFETIME_MS
+    save(node, clock, b"two", b"three", stands=5 * MIN_LIFETIME_MS)
     assert past(node) == {b"one": "replaced", b"two": "replaced"}
 
 
@@ -145,7 +145,7 @@ def test_receiving_edits_page_by_page_does_not_duplicate_history(node, other, cl
     names = [f"/{n}" for n in range(10)]
     put_many(node, names, b"one")
     exchange(node, other)
-    clock.now += 2 * SHORTEST_MS
+    clock.now += 2 * MIN_LIFETIME_MS
     told, written = node.head.seq, other.head.n
     put_many(node, names, b"two")
     other.receive(node.stored_chunks([chunk_id(b"two")]))
@@ -211,7 +211,7 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
 
 
 def test_thinned_version_is_not_pulled_back_from_a_peer(node, other, clock) -> None:
-    save(node, clock, b"one", b"two", b"three", stands=2 * SHORTEST_MS)
+    save(node, clock, b"one", b"two", b"three", stands=2 * MIN_LIFETIME_MS)
     exchange(node, other)
     clock.now += 2 * HOUR_MS
     assert (thin(node), past(node)) == (1, {b"two": "replaced"})
@@ -221,7 +221,7 @@ def test_thinned_version_is_not_pulled_back_from_a_peer(node, other, clock) -> N
 
 def test_version_replaced_by_a_node_without_history_is_retained_by_others(node, clock) -> None:
     old = Repository(MemoryStore(first_head(8), clock), clock, 0)
-    save(node, clock, b"one", stands=2 * SHORTEST_MS)
+    save(node, clock, b"one", stands=2 * MIN_LIFETIME_MS)
     exchange(node, old)
     put(old, "/f", b"two")
     exchange(node, old)
@@ -248,7 +248,7 @@ def test_a_runaway_writer_leaves_its_first_versions_and_its_last(node, other, cl
     for body in burst:
         put(node, "/f", body)
         exchange(node, other)
-    clock.now += SHORTEST_MS
+    clock.now += MIN_LIFETIME_MS
     put(node, "/f", b"after the burst")
     exchange(node, other)
     assert set(past(node)) == {b"the text of yesterday", *burst[:MAX_PER_MINUTE], burst[-1]}

@@ -48,7 +48,7 @@ from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.given_up import PastVersion
-from aeorsync.storage.commit.past import SHORTEST_MS, past_versions
+from aeorsync.storage.commit.past import MIN_LIFETIME_MS, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from tests.api.conftest import NoMember
 from tests.support.hosts import Host, KilledError, Wire, pull
@@ -263,7 +263,7 @@ class Folder:
         assert ours is not None
 
         def moment(_: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
-            world.clock.ahead_ms += SHORTEST_MS
+            world.clock.ahead_ms += MIN_LIFETIME_MS
             world.past.note(self.host)
             if hook is not None:
                 _end_with(ours, lambda: hook(next(moments), is_done))
