@@ -66,7 +66,7 @@ MIN_LIFETIME_MS: Final = 1_000
 MAX_PER_MINUTE: Final = 100
 """Retained versions per path and minute, beyond which short-lived versions are dropped."""
 _MINUTE_MS: Final = 60_000
-LONGEST_KEY: Final = MAX_PATH - 128
+MAX_KEY_LENGTH: Final = MAX_PATH - 128
 """Maximum length in bytes of a key whose versions can be retained."""
 _AFTER_STAMPS: Final = b"1"
 """The names of replaced versions sort before this value until the year 2527."""
