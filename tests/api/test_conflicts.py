@@ -12,7 +12,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
-from aeorsync.storage.commit.past import MAX_BASE
+from aeorsync.storage.commit.past import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, committed, file, names, upload
 from tests.api.conflicted import conflict, conflicts, settle, show
@@ -73,7 +73,7 @@ def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
     call: Browser, *, has_snapshot: bool
 ) -> None:
     keep_no_versions(call.repository)
-    base = bytes(MAX_BASE + 1)
+    base = bytes(MAX_BASE_SIZE + 1)
     put(call.repository, "/a", base)
     tag = call("HEAD", "/files/a").headers["etag"]
     if has_snapshot:

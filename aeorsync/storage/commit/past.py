@@ -76,7 +76,7 @@ _NAME: Final = re.compile(
 )
 DELETED_MARK: Final = b".deleted"
 """The name suffix of a version that was a deletion."""
-MAX_BASE: Final = 1 << 20
+MAX_BASE_SIZE: Final = 1 << 20
 """Maximum size in bytes of a file remembered as a base. Users merge only text files."""
 _MAX_BASES: Final = 10_000
 
@@ -279,7 +279,7 @@ class ConflictBases:
                 continue
             for version in before.versions:
                 is_file = version.kind == Kind.FILE and not version.deleted
-                if is_file and 0 < version.content.size <= MAX_BASE:
+                if is_file and 0 < version.content.size <= MAX_BASE_SIZE:
                     self._cache_replaced_version(key, version)
             known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None

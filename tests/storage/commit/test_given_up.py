@@ -21,7 +21,7 @@ from aeorsync.storage.commit.given_up import (
     list_discarded_versions,
     conflict_side_records,
 )
-from aeorsync.storage.commit.past import MAX_BASE
+from aeorsync.storage.commit.past import MAX_BASE_SIZE
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, text
@@ -129,7 +129,7 @@ def test_the_base_of_a_conflict_is_kept_on_every_node_and_outlives_a_collection(
 
 @pytest.mark.parametrize(
     ("size", "is_collected", "is_kept"),
-    [(4, False, True), (4, True, False), (MAX_BASE + 1, False, False)],
+    [(4, False, True), (4, True, False), (MAX_BASE_SIZE + 1, False, False)],
     ids=["small", "collected meanwhile", "large"],
 )
 def test_base_of_a_late_edit_is_retained_if_small_and_still_stored(
