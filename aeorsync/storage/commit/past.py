@@ -81,7 +81,7 @@ MAX_BASE_SIZE: Final = 1 << 20
 _MAX_BASES: Final = 10_000
 
 
-def keep_replaced(draft: Draft, retention_s: Callable[[TreePath], int]) -> None:
+def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int]) -> None:
     """Retain the versions that this operation replaces, or that a peer did not retain.
 
     Also records when the new states arrived. The versions that a long operation replaces were

@@ -31,7 +31,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import DetachedEdits, Draft
 from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.commit.past import ConflictBases, keep_replaced
+from aeorsync.storage.commit.past import ConflictBases, retain_replaced_versions
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
@@ -223,7 +223,7 @@ class Writer:
             draft.begin_detached(by.author, last)
             try:
                 value = run(draft)
-                keep_replaced(draft, self._keeps_versions_s)
+                retain_replaced_versions(draft, self._keeps_versions_s)
                 apart: DetachedEdits | None = draft.detached_edits()
             except AeorError:
                 self._free.append(draft.last_dot)
@@ -437,7 +437,7 @@ class Writer:
             self.sweep_guard.check(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.retain_bases(draft)
-            keep_replaced(draft, self._keeps_versions_s)
+            retain_replaced_versions(draft, self._keeps_versions_s)
             if by.stored_response is not None:
                 answers[by.stored_response.name] = by.stored_response.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
