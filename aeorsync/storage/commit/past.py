@@ -95,7 +95,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
     for key, before, after in draft.edits(0):
         if is_system_key(key) or (before is not None and is_purged(before, after)):
             continue
-        for version in () if before is None else _to_keep(draft, key, before, after):
+        for version in () if before is None else _versions_to_retain(draft, key, before, after):
             if retention_s(from_key(key)):
                 keep(draft, key, version)
         if key not in draft.told:
@@ -103,7 +103,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
     arrivals.finish()
 
 
-def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
+def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a change supersedes and that this node must retain."""
     hidden = newly_hidden_versions(before, after)
     if key in draft.told:
