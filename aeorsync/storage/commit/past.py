@@ -108,7 +108,7 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
     hidden = newly_hidden_versions(before, after)
     if key in draft.told:
         lost = [
-            old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)
+            old for old in replaced_versions(before, after) if _was_replaced_unretained(draft, key, old, after)
         ]
         return lost + [
             old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None
@@ -120,7 +120,7 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
     ]
 
 
-def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
+def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
     """Whether a peer recently replaced a version that no node has retained.
 
     After an hour, a missing version may have been thinned out instead.
