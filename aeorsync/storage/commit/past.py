@@ -129,7 +129,7 @@ def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: 
     return (
         record_key is not None
         and any(
-            _is_made_from(successor, version)
+            _is_direct_successor(successor, version)
             and draft.now_ms - successor.updated < HOUR_MS
             and (
                 successor.updated - version.updated >= MIN_LIFETIME_MS
@@ -141,7 +141,7 @@ def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: 
     )
 
 
-def _is_made_from(successor: Version, version: Version) -> bool:
+def _is_direct_successor(successor: Version, version: Version) -> bool:
     """Whether ``successor`` directly follows ``version``.
 
     A node that never had ``version`` records no base.
