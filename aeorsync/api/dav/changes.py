@@ -102,7 +102,7 @@ class _PutOperation:
         if before is not None and not version.content.size:
             for old in before.versions:
                 if old.content.size and not old.deleted:
-                    past.keep(draft, key, old)
+                    past.retain_version(draft, key, old)
         client = Client(self.call, draft, self.began_ms)
         if client.has_record(self.path):
             version = client.record_write(draft, self.path, version, before)

@@ -97,7 +97,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
             continue
         for version in () if before is None else _versions_to_retain(draft, key, before, after):
             if retention_s(from_key(key)):
-                keep(draft, key, version)
+                retain_version(draft, key, version)
         if key not in draft.told:
             arrivals.note(key, before, after)
     arrivals.finish()
@@ -151,7 +151,7 @@ def _is_direct_successor(successor: Version, version: Version) -> bool:
     return successor.vector == version.context
 
 
-def keep(draft: Draft, key: bytes, version: Version) -> None:
+def retain_version(draft: Draft, key: bytes, version: Version) -> None:
     """Retain a version that the current operation replaces, however briefly it existed."""
     record_key = replaced_version_key(key, version)
     if record_key is not None and not draft.is_edited(record_key):

@@ -383,7 +383,7 @@ def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: b
     if parent(path) != ROOT and (is_top or not is_leaf(above)):
         make_folder(draft, parent(path))
     for version in () if entry is None else _live_versions(entry):
-        past.keep(draft, key, version)
+        past.retain_version(draft, key, version)
     for version in reversed(then.versions):
         state = state_of(version, base=restored_base(entry, then.versions))
         draft.write(path, state, () if entry is None else entry.context)

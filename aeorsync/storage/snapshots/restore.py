@@ -150,7 +150,7 @@ def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
     entry = draft.entry(key)
     found = [one for one in _sorted(entry) if one.kind != Kind.DIRECTORY] if entry else []
     for one in found:
-        past.keep(draft, key, one)
+        past.retain_version(draft, key, one)
     return found
 
 
@@ -219,7 +219,7 @@ def _is_folder(data: bytes | None) -> bool:
 
 
 def _is_one_file(plan: _Plan) -> bool:
-    """Whether the plan restores one file or symlink, at a path short enough for `past.keep`."""
+    """Whether the plan restores one file or symlink, at a path short enough for `past.retain_version`."""
     (key, data), *others = plan
     return not others and data is not None and not _is_folder(data) and len(key) < past.MAX_KEY_LENGTH
 
