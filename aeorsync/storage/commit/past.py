@@ -116,7 +116,7 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
     return [
         old
         for old in (*superseded_versions(before, after), *hidden)
-        if _is_seen(draft, old) or not _is_in_burst(draft, key, old)
+        if _is_worth_retaining(draft, old) or not _is_in_burst(draft, key, old)
     ]
 
 
@@ -160,7 +160,7 @@ def retain_version(draft: Draft, key: bytes, version: Version) -> None:
         )
 
 
-def _is_seen(draft: Draft, version: Version) -> bool:
+def _is_worth_retaining(draft: Draft, version: Version) -> bool:
     """Whether a version lasted long enough to retain, or is replaced by another author."""
     if version.deleted:
         began = PastVersion(version, version.updated, "deleted").written
