@@ -32,7 +32,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.past import find_past, past_versions
+from aeorsync.storage.commit.past import find_past_version, past_versions
 from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree import move_records
@@ -187,7 +187,7 @@ def _find_versions(
         return {
             text: version
             for text, version_id in versions.items()
-            if (path := _readable(text, access)) and (version := find_past(view, path, version_id))
+            if (path := _readable(text, access)) and (version := find_past_version(view, path, version_id))
         }
 
 

@@ -30,7 +30,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.past import find_past
+from aeorsync.storage.commit.past import find_past_version
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.beginning import earliest_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
@@ -169,7 +169,7 @@ def _find_version(call: Call, path: TreePath, version_id: str) -> Version | None
         lost = {
             one.version.id: one.version for one in losing_versions(node.repository, view, path)
         }
-        found = find_past(view, path, version_id) or lost.get(version_id)
+        found = find_past_version(view, path, version_id) or lost.get(version_id)
         return found or find_earlier_version(view, path, version_id, call.caller.access)
 
 

@@ -225,7 +225,7 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     yield from (one for one in list_discarded_versions(view, path) if one.version.dot not in known)
 
 
-def find_past(view: View, path: TreePath, version_id: str) -> Version | None:
+def find_past_version(view: View, path: TreePath, version_id: str) -> Version | None:
     """Return a past version of a path by its id, or None if it is not retained."""
     found = (one.version for one in past_versions(view, path) if one.version.id == version_id)
     return next(found, None)

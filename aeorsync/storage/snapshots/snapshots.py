@@ -23,7 +23,7 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, Unava
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.commit.past import find_past
+from aeorsync.storage.commit.past import find_past_version
 from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
@@ -266,7 +266,7 @@ def find_version(
         entry = view.entry(to_key(path))
         version = None if entry is None else entry.version(version_id)
         if version is None or version.deleted:
-            version = find_past(view, path, version_id) or version
+            version = find_past_version(view, path, version_id) or version
         if version is not None:
             return version, None
         for snapshot in reversed(read_snapshots(view, repository.read)):

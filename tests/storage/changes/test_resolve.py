@@ -15,7 +15,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import SymlinkState, put_symlink
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.given_up import find_resolved_conflict
-from aeorsync.storage.commit.past import find_past
+from aeorsync.storage.commit.past import find_past_version
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
 from tests.support.clock import FakeClock
@@ -258,7 +258,7 @@ def test_undone_merge_stays_in_the_version_history(nodes: list[Repository]) -> N
     version = WAYS["combine"](nodes[0])
     take_back(nodes[0], version)
     with nodes[0].view() as view:
-        assert text(nodes[0], find_past(view, "/f", version.id)) == b"ours and theirs"
+        assert text(nodes[0], find_past_version(view, "/f", version.id)) == b"ours and theirs"
 
 
 @pytest.mark.parametrize(

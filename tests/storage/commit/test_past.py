@@ -14,7 +14,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.past import (
     MAX_PER_MINUTE,
     MIN_LIFETIME_MS,
-    find_past,
+    find_past_version,
     past_versions,
     replaced_version_key,
 )
@@ -69,7 +69,7 @@ def test_each_save_retains_the_previous_version_with_its_time_and_author(node, c
         assert (facts(one.version), one.written, one.end) == (facts(was), was.updated, "replaced")
     assert found[0].until == pytest.approx(second.updated, abs=10)
     with node.view() as view:
-        assert find_past(view, "/f", first.id) == found[0].version
+        assert find_past_version(view, "/f", first.id) == found[0].version
     assert files(node) == {"/f": b"three"}
 
 

@@ -9,7 +9,7 @@ from aeorsync.core.versions import decode_entry
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.commit.past import find_past, past_versions
+from aeorsync.storage.commit.past import find_past_version, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import (
@@ -212,7 +212,7 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(
     for when, text in ((both, b"theirs"), (only_mine, b"mine")):
         with node.view() as view:
             for one in differences(view, parse("/f"), when, EVERYTHING):
-                assert view.entry(b"f").version(one.was.id) or find_past(
+                assert view.entry(b"f").version(one.was.id) or find_past_version(
                     view, parse("/f"), one.was.id
                 )
         go_back(node, when, "/f")
