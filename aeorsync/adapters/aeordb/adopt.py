@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath, ancestors, to_key
 from aeorsync.core.versions import NO_CONTENT, Content, Entry, Kind, Vector, Version, covers
 from aeorsync.errors import CorruptError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.compression import pack
 
@@ -126,7 +126,7 @@ def _is_leaf(version: Version) -> bool:
     return not version.deleted and version.kind != Kind.DIRECTORY
 
 
-def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector) -> State:
+def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector) -> PathState:
     """Return the state to write; fields that AeorDB does not have keep their values."""
     seen = [] if entry is None else [v for v in entry.versions if covers(context, v.dot)]
     before = max(seen, key=lambda version: version.rank, default=None)
@@ -135,7 +135,7 @@ def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: V
     if finding.kind == Kind.SYMLINK:
         target = finding.target.encode()
         content = Content(content_hash(target), len(target))
-    return State(
+    return PathState(
         kind=finding.kind or Kind.FILE,
         content=content,
         target=finding.target,
@@ -155,7 +155,7 @@ def _make_parents(draft: Draft, path: TreePath) -> None:
     for folder in reversed(ancestors(path)):
         if draft.live(folder) is None:
             now = draft.now_ms
-            state = State(kind=Kind.DIRECTORY, mtime=now * 1_000_000, created=now)
+            state = PathState(kind=Kind.DIRECTORY, mtime=now * 1_000_000, created=now)
             draft.write(folder, state)
 
 

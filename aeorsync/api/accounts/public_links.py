@@ -162,7 +162,7 @@ def _create_folder_entry(path: TreePath, draft: Draft) -> None:
     different folder. Links identify the folder by its creation time, which stays 0.
     """
     if draft.live(path) is None and draft.has_inside(paths.to_key(path)):
-        draft.write(path, path_state.State(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
+        draft.write(path, path_state.PathState(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
 
 
 def _validate_link_request(request: PublicLinkRequest) -> None:

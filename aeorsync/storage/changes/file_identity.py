@@ -27,7 +27,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind, Version
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.move_records import Move
 
@@ -102,7 +102,7 @@ def record_moves(draft: Draft, moves: Sequence[Move]) -> None:
 def _write_record(draft: Draft, move: Move, path: TreePath, name: bytes, other: str) -> None:
     key, text = move_records.record_key(path, name), other.encode()
     if key is not None:
-        state = State(
+        state = PathState(
             kind=Kind.SYMLINK,
             deleted=True,
             content=Content(content_hash(text), len(text)),

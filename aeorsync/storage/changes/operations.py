@@ -50,7 +50,7 @@ from aeorsync.storage.changes.permissions import (
     require_put,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, is_leaf, live_versions, state_of
+from aeorsync.storage.commit.path_state import PathState, is_leaf, live_versions, state_of
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
@@ -130,7 +130,7 @@ def put_file(
     if not has_folder:
         _make_parents(draft, path)
     executable = previous is not None and previous.executable
-    state = State(
+    state = PathState(
         kind=Kind.FILE,
         content=file.content,
         content_type=file.stored_type(previous),
@@ -149,7 +149,7 @@ def create_file(
     if not has_folder:
         _make_parents(draft, from_key(key))
     now = draft.now_ms
-    state = State(
+    state = PathState(
         kind=Kind.FILE,
         content=file.content,
         content_type=file.content_type,
@@ -173,7 +173,7 @@ def put_symlink(
         return again
     previous = old.winner if old is not None else None
     _make_parents(draft, path)
-    state = State(
+    state = PathState(
         kind=Kind.SYMLINK,
         content=link.content,
         target=link.target,
@@ -478,10 +478,10 @@ def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed
     draft.write(path, replace(new_folder_state(draft, mtime, closed), created=created))
 
 
-def new_folder_state(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
+def new_folder_state(draft: Draft, mtime: int | None = None, closed: int = 0) -> PathState:
     """Return the state of a folder that is made now."""
     kept, mtime = modes.restrict_read_bits("", closed), _mtime_or_now(draft, mtime)
-    return State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)
+    return PathState(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)
 
 
 def _mtime_or_now(draft: Draft, mtime: int | None) -> int:
@@ -537,7 +537,7 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     delete_entry(draft, source, None)
 
 
-def _inherit_permissions(saved: Version, state: State) -> State:
+def _inherit_permissions(saved: Version, state: PathState) -> PathState:
     """Return the state of a temporary file with the permission bits of the file that it saves."""
     if state.kind != Kind.FILE:
         return state

@@ -36,7 +36,7 @@ from aeorsync.core.versions import EMPTY_CONTENT_HASH, Dot, Entry, Kind, Version
 from aeorsync.storage.changes.operations import new_folder_state
 from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import FORKS, HISTORY_PREFIXES, REPLACED
 from aeorsync.storage.tree.views import View, below
@@ -138,7 +138,7 @@ def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
             draft.write(from_key(key), _purged_state(draft), Entry(tuple(late)).context)
 
 
-def _purged_state(draft: Draft) -> State:
+def _purged_state(draft: Draft) -> PathState:
     return replace(new_folder_state(draft), deleted=True, base=EMPTY_CONTENT_HASH)
 
 

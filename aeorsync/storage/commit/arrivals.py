@@ -20,7 +20,7 @@ from aeorsync.core.paths import MAX_PATH
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Dot, Version
 from aeorsync.storage.commit import range_records
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.commit.range_records import directory_of
 from aeorsync.storage.tree.views import View
 
@@ -88,7 +88,7 @@ def is_record(key: bytes) -> bool:
     return range_records.is_record(_KIND, key)
 
 
-def build_arrival_records(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
+def build_arrival_records(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, PathState]]:
     """Yield the keys and states of the records for all versions that one operation has written."""
     ordered = sorted((directory_of(key), dot, key, arrival) for key, dot, arrival in versions)
     for (_, _, arrival), run in groupby(ordered, lambda one: (one[0], one[1][0], one[3])):
@@ -99,6 +99,6 @@ def build_arrival_records(versions: Iterable[NewVersion]) -> Iterator[tuple[byte
             yield tombstone_key, _record_state(first, arrival)
 
 
-def _record_state(first: Dot, arrival: ArrivalTime) -> State:
+def _record_state(first: Dot, arrival: ArrivalTime) -> PathState:
     mtime = arrival.when_ms * _NS_PER_MS
     return range_records.record_state(first, executable=arrival.is_first, mtime=mtime)

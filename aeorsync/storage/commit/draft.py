@@ -29,7 +29,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.commit.given_up import Tombstone, resolution_records
-from aeorsync.storage.commit.path_state import State, kind_of, live_versions, state_of
+from aeorsync.storage.commit.path_state import PathState, kind_of, live_versions, state_of
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
@@ -295,7 +295,7 @@ class Draft:
     def write(
         self,
         path: TreePath,
-        state: State,
+        state: PathState,
         context: Vector | None = None,
         again: Version | None = None,
     ) -> Version:
@@ -328,7 +328,7 @@ class Draft:
         self._replace(key, entry, merged, via=0)
         return version
 
-    def write_first_version(self, key: bytes, state: State, context: Vector = ()) -> Version:
+    def write_first_version(self, key: bytes, state: PathState, context: Vector = ()) -> Version:
         """Add the first version of a path for which `is_key_unused` is true; see `write`."""
         if len(key) >= MAX_PATH:
             raise _path_too_long_error(key)
@@ -358,7 +358,7 @@ class Draft:
             if record_key is not None and self.entry(record_key) is None:
                 self._set(record_key, Entry((self._create_version(state, ()),)), via=0)
 
-    def write_leading_tombstone(self, key: bytes, state: State) -> None:
+    def write_leading_tombstone(self, key: bytes, state: PathState) -> None:
         """Write a system tombstone that precedes the operation's edits in the feed.
 
         Because of this order, a peer's tombstone may already exist here without its edit. An
@@ -389,7 +389,7 @@ class Draft:
         return True
 
     def _create_version(
-        self, state: State, context: Vector, again: Version | None = None
+        self, state: PathState, context: Vector, again: Version | None = None
     ) -> Version:
         """Make a version with a new dot and stamp."""
         if not self.owns_incarnation or self._n >= dots.LAST_NUMBER:

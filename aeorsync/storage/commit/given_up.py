@@ -41,11 +41,11 @@ from aeorsync.core.merge import (
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader, default_arrival
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
 
-Tombstone: TypeAlias = tuple[bytes | None, State]
+Tombstone: TypeAlias = tuple[bytes | None, PathState]
 """The key and state of a record. The key is None for a system path or a path that is too long."""
 
 EndReason: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
@@ -162,10 +162,10 @@ def former_dots(
         yield _dot_from_id(name)
 
 
-def _symlink_tombstone(target: str) -> State:
+def _symlink_tombstone(target: str) -> PathState:
     text = target.encode()
     content = Content(content_hash(text), len(text))
-    return State(kind=Kind.SYMLINK, deleted=True, content=content, target=target)
+    return PathState(kind=Kind.SYMLINK, deleted=True, content=content, target=target)
 
 
 def _record_key(prefix: bytes, key: bytes, name: str) -> bytes | None:

@@ -6,7 +6,7 @@ from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.versions import NO_CONTENT, Content, Entry, Kind, Version
 
 
-class State(msgspec.Struct, frozen=True):
+class PathState(msgspec.Struct, frozen=True):
     """The new state of a path; a `Version` without its history."""
 
     kind: Kind
@@ -22,13 +22,13 @@ class State(msgspec.Struct, frozen=True):
     author: int | None = None
 
 
-def state_of(version: Version, **changes: object) -> State:
+def state_of(version: Version, **changes: object) -> PathState:
     """Return the state of a version, with some fields changed.
 
     The author is preserved, unless the change deletes or restores the path. In that case the
     author of the current operation is used.
     """
-    state = State(
+    state = PathState(
         Kind(version.kind),
         version.deleted,
         version.content,

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Content, Dot, Kind, Version, decode_entry
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.tree.snapshot_records import SETTLED
 
 _DIGITS: Final = 16
@@ -45,10 +45,10 @@ def is_record(kind: bytes, key: bytes) -> bool:
     return key.startswith(SETTLED) and key.rpartition(b"\0")[2].startswith(kind + b".")
 
 
-def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> State:
+def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> PathState:
     """Return a record whose range starts with a dot; its mode and date may carry a value."""
     target = b"%016x" % first[1]
-    return State(
+    return PathState(
         kind=Kind.SYMLINK,
         deleted=True,
         content=Content(content_hash(target), len(target)),

@@ -28,7 +28,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import MAX_TARGET, Content, Dot, Entry, Kind, Vector, is_valid_vector
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 
 SLOTS: Final = 4096
@@ -120,7 +120,7 @@ class ReadTable:
             while len(text := b64encode(msgspec.msgpack.encode(reads))) > MAX_TARGET:
                 del reads[0]
             content = Content(content_hash(text), len(text))
-            state = State(kind=Kind.SYMLINK, deleted=True, content=content, target=text.decode())
+            state = PathState(kind=Kind.SYMLINK, deleted=True, content=content, target=text.decode())
             draft.write(self._path(number), state)
         self._changed.clear()
 

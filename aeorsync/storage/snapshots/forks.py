@@ -42,7 +42,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Tombstone
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.records.followed import delete_record
 from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork
@@ -146,13 +146,13 @@ class ForkDraft(Draft):
     def is_key_unused(self, key: bytes) -> bool:
         return self.entry(key) is None and not self.has_inside(key)
 
-    def write_first_version(self, key: bytes, state: State, context: Vector = ()) -> Version:
+    def write_first_version(self, key: bytes, state: PathState, context: Vector = ()) -> Version:
         return self.write(from_key(key), state, context)
 
     def write(
         self,
         path: TreePath,
-        state: State,
+        state: PathState,
         context: Vector | None = None,
         again: Version | None = None,
     ) -> Version:
@@ -289,8 +289,8 @@ def _is_copy(version: Version, inherited: Version) -> bool:
     return (version.stamp, version.node) == (inherited.stamp, inherited.node)
 
 
-def _deletion_marker(state: State) -> State:
-    return State(
+def _deletion_marker(state: PathState) -> PathState:
+    return PathState(
         kind=Kind.FILE,
         content=_NOTHING,
         content_type=GONE,

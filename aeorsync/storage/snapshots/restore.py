@@ -27,7 +27,7 @@ from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.retention import snapshots_enabled
 from aeorsync.storage.snapshots.snapshots import auto_snapshot
@@ -244,7 +244,7 @@ def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:
     return replace(old, content_type=modes.restrict_read_bits(old.content_type, closed))
 
 
-def _states(entry: Entry | None) -> list[State]:
+def _states(entry: Entry | None) -> list[PathState]:
     """Return the states of an entry's visible versions, without history; empty if deleted."""
     if entry is None or not visible_versions(entry).is_live:
         return []

@@ -11,7 +11,7 @@ import pytest
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from tests.api.conftest import Browser
 
 DAV = "{DAV:}"
@@ -37,9 +37,9 @@ def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
     """Create a file or folder as a concurrent write from another node would."""
 
     def operation(draft: Draft) -> None:
-        state = State(kind=kind)
+        state = PathState(kind=kind)
         if kind == Kind.FILE:
-            state = State(kind=kind, content=call.repository.store_bytes(b"file", is_ours=False))
+            state = PathState(kind=kind, content=call.repository.store_bytes(b"file", is_ours=False))
         draft.write(TreePath(path), state, ())
 
     call.repository.commit(operation).result()

@@ -20,7 +20,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry
 from aeorsync.storage.commit import draft, sweep_guard, tree_retention, writer
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.maintenance import thinning
 from aeorsync.storage.snapshots import forks
 from aeorsync.storage.store.base import PERMIT
@@ -64,7 +64,7 @@ _write = Draft.write
 def _write_as_if_all_was_seen(
     self: Draft,
     path: TreePath,
-    state: State,
+    state: PathState,
     context: Vector | None = None,
 ) -> Version:
     del context
