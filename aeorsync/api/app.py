@@ -254,7 +254,9 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             author=call.caller.author_mark,
             write_check=lambda path: refusal or call.node.member.write_rejection_reason_at(path),
             observer=acknowledgment.writer,
-            is_check_uniform=lambda: not call.node.repository.policies.table.has_restricted_writers,
+            is_check_uniform=lambda: (
+                not call.node.repository.policies.table.has_restricted_writers
+            ),
         )
         try:
             response = await _run_handler(

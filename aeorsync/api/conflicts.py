@@ -54,7 +54,14 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_visible_entries
-from aeorsync.storage.changes.resolve import ConflictCopy, discard_version, keep_both, no_conflict_error, resolve, undo_resolution
+from aeorsync.storage.changes.resolve import (
+    ConflictCopy,
+    discard_version,
+    keep_both,
+    no_conflict_error,
+    resolve,
+    undo_resolution,
+)
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_resolved_conflict
 from aeorsync.storage.repository import Conflict

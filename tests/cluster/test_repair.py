@@ -89,7 +89,9 @@ def test_edits_on_both_sides_conflict_although_the_peer_cannot_be_notified(
 def test_few_differences_in_a_large_tree_cost_few_round_trips_and_bytes(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.commit.draft._MAX_READ", 1000)  # simulate a larger tree
+    monkeypatch.setattr(
+        "aeorsync.storage.commit.draft._MAX_CACHED_ENTRIES", 1000
+    )  # simulate a larger tree
     names = [f"/folder{i % 40}/file{i:05d}" for i in range(3000)]
     put_many(theirs, names)
     pull(ours, theirs)

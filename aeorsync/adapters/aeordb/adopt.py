@@ -126,7 +126,9 @@ def _is_leaf(version: Version) -> bool:
     return not version.deleted and version.kind != Kind.DIRECTORY
 
 
-def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector) -> PathState:
+def _state(
+    draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector
+) -> PathState:
     """Return the state to write; fields that AeorDB does not have keep their values."""
     seen = [] if entry is None else [v for v in entry.versions if covers(context, v.dot)]
     before = max(seen, key=lambda version: version.rank, default=None)

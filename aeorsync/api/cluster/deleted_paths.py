@@ -187,7 +187,8 @@ def _find_versions(
         return {
             text: version
             for text, version_id in versions.items()
-            if (path := _readable(text, access)) and (version := find_past_version(view, path, version_id))
+            if (path := _readable(text, access))
+            and (version := find_past_version(view, path, version_id))
         }
 
 

@@ -148,7 +148,9 @@ async def deletions(call: Call) -> Json[DeletionsReply]:
         return json_response(reply)
 
     def operation(draft: Draft) -> None:
-        confirm_deletions(draft, [key for key, entry in entries.items() if draft.entry(key) == entry])
+        confirm_deletions(
+            draft, [key for key, entry in entries.items() if draft.entry(key) == entry]
+        )
 
     return await call.commit(
         lambda by: node.repository.commit(operation, by), lambda _: json_response(reply)

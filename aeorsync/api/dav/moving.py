@@ -44,7 +44,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.changes.permissions import is_path_occupied, require_put
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import is_leaf
+from aeorsync.storage.commit.path_state import is_file_or_symlink
 
 _PROXY_HEADERS: Final = (
     "X-Forwarded-For",
@@ -212,7 +212,7 @@ class _Transfer:
         client = Client(call, draft)
         sources = client.sources(draft, self.path) if self.is_move else []
         # A file over a file can leave a conflict. Anything else deletes what is there.
-        is_overwrite = is_leaf(source) and not draft.has_inside(to_key(self.to))
+        is_overwrite = is_file_or_symlink(source) and not draft.has_inside(to_key(self.to))
         deleted = client.sources(draft, self.to) if is_there and not is_overwrite else []
         before = draft.entry(to_key(self.to))
         run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)

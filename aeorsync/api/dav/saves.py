@@ -170,7 +170,9 @@ class Client:
             return
         displaced, unread = self._displaced(source.path), source.unread[:MAX_OPEN_VERSIONS]
         if unread:
-            draft.write_tombstones(discarded_version_record(to_key(source.path), one) for one in unread)
+            draft.write_tombstones(
+                discarded_version_record(to_key(source.path), one) for one in unread
+            )
             moved_to = b"" if to is None else self._path_digest(to)
             displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)

@@ -93,7 +93,9 @@ class Call:
     memory: MemoryReservation  # the memory reserved for the request until its response is sent
     # The idempotency state of the request. None for an endpoint without `IDEMPOTENCY_KEY`.
     idempotency: IdempotentRequest | None = None
-    intent: Intent = NODE_INTENT  # metadata for all changes of the request; `commit` adds the response
+    intent: Intent = (
+        NODE_INTENT  # metadata for all changes of the request; `commit` adds the response
+    )
 
     @property
     def path(self) -> TreePath:

@@ -154,7 +154,9 @@ class IdempotentRequest:
         if self._digest and not self._is_stored:
             record = await bridge.run(self._encrypt_response, response)
             to_store = StoredResponse(self._key.name, lambda _: record, self._is_record_valid)
-            storing = self._node.repository.commit(lambda _: None, Intent(stored_response=to_store))
+            storing = self._node.repository.commit(
+                lambda _: None, Intent(stored_response=to_store)
+            )
             with suppress(AeorError):
                 await bridge.await_result(storing)
 

@@ -106,7 +106,9 @@ class Outcome:
 def apply_batch(draft: Draft, batch: Batch) -> Outcome:
     """Apply a batch. An error names the ``path`` of the change that failed."""
     deleted = [_delete(draft, batch, change) for change in batch.deletes]
-    confirmations.confirm_deletions(draft, (to_key(one.path) for one in batch.deletes if one.is_confirmed))
+    confirmations.confirm_deletions(
+        draft, (to_key(one.path) for one in batch.deletes if one.is_confirmed)
+    )
     return Outcome(
         deleted,
         [_make_folder(draft, batch, change) for change in batch.folders],

@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.knowledge import is_within, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import former_dots, was_rewritten, former_id_record
+from aeorsync.storage.commit.given_up import former_dots, former_id_record, was_rewritten
 from aeorsync.storage.commit.path_state import state_of
 
 
@@ -62,7 +62,8 @@ def is_already_deleted(draft: Draft, path: TreePath, entry: Entry, base: Vector 
     return any(
         version.vector == base
         if version.deleted
-        else is_within(known, dict(version.vector)) and was_rewritten(draft.entry, to_key(path), version)
+        else is_within(known, dict(version.vector))
+        and was_rewritten(draft.entry, to_key(path), version)
         for version in entry.versions
     )
 

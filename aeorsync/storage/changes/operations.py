@@ -50,7 +50,12 @@ from aeorsync.storage.changes.permissions import (
     require_put,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import PathState, is_leaf, live_versions, state_of
+from aeorsync.storage.commit.path_state import (
+    PathState,
+    is_file_or_symlink,
+    live_versions,
+    state_of,
+)
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
@@ -215,7 +220,7 @@ def make_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: 
     if path == ROOT:
         raise BadRequestError("the root always exists")
     old = draft.live(path)
-    if is_leaf(old):
+    if is_file_or_symlink(old):
         raise ConflictError(f"{path} is a file")
     _make_parents(draft, path)
     if old is None:
@@ -241,12 +246,12 @@ def delete(
     """
     check_preconditions(draft, path, conditions)
     visible = draft.live(path)
-    if is_leaf(visible) and means_folder and has_visible_entries(draft, path, access):
+    if is_file_or_symlink(visible) and means_folder and has_visible_entries(draft, path, access):
         visible = None
-    if not (is_leaf(visible) or recursive) and has_visible_entries(draft, path, access):
+    if not (is_file_or_symlink(visible) or recursive) and has_visible_entries(draft, path, access):
         text = "is not empty; to delete it with its contents: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
-    keys = draft.keys_inside(path) if recursive and not is_leaf(visible) else []
+    keys = draft.keys_inside(path) if recursive and not is_file_or_symlink(visible) else []
     inside = permitted_paths(keys, access, Op.DELETE)
     if visible is None and not inside:
         raise not_found_error(path)
@@ -359,7 +364,7 @@ def _clear_destination(
     if not is_path_occupied(draft, path, access, kind):
         return
     if replaces:
-        are_leaves = is_leaf(draft.live(path)) and kind != Kind.DIRECTORY
+        are_leaves = is_file_or_symlink(draft.live(path)) and kind != Kind.DIRECTORY
         if are_leaves and not draft.has_inside(to_key(path)):
             require_put(draft, path, access)
             return
@@ -407,7 +412,7 @@ def _read_copy_source(
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
     inside = permitted_paths(draft.keys_inside(path), access, Op.READ)
-    may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_list(path))
+    may = access.may(path, Op.READ) or (not is_file_or_symlink(visible) and access.may_list(path))
     if not may or (visible is None and not inside):
         raise not_found_error(path)
     return visible, inside

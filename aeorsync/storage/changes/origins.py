@@ -21,7 +21,7 @@ from aeorsync.storage.changes import file_identity, moves, private_moves
 from aeorsync.storage.changes.batch import Batch, Outcome, PutChange
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
+from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of, state_of
 from aeorsync.storage.tree.move_records import Move
 
 
@@ -95,7 +95,7 @@ def _directory_moves(
     for origin in origins:
         source, target = origin.source, origin.path
         visible = None if source is None else draft.live(source)
-        if source is None or visible is None or is_leaf(visible) or target not in made:
+        if source is None or visible is None or is_file_or_symlink(visible) or target not in made:
             continue
         if kind_of(draft.live(target)) == Kind.DIRECTORY or draft.has_inside(to_key(target)):
             continue

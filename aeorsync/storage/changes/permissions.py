@@ -17,7 +17,7 @@ from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import is_leaf, kind_of
+from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
 
 
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
@@ -37,7 +37,7 @@ def _require_permission(draft: Draft, path: TreePath, access: Access, op: Op) ->
     if not access.may(path, op):
         raise not_found_error(path)
     for folder in ancestors(path):
-        if is_leaf(draft.live(folder)) and not access.may_know_exists(folder):
+        if is_file_or_symlink(draft.live(folder)) and not access.may_know_exists(folder):
             raise not_found_error(path)
 
 

@@ -23,7 +23,7 @@ from aeorsync.storage.changes import batch, operations
 from aeorsync.storage.changes.batch import Batch, Outcome, PutChange, error_path
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import is_leaf
+from aeorsync.storage.commit.path_state import is_file_or_symlink
 
 _COMPARED_NAMES: Final = 16
 
@@ -45,7 +45,9 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
         )
     # The client may have sent its own copy of the directory and of the ignore file.
     ignore_file = f"{target}/{IGNORE_FILE}"
-    if is_leaf(draft.live(target)) or {*map(from_key, draft.keys_inside(target))} - {ignore_file}:
+    if is_file_or_symlink(draft.live(target)) or {*map(from_key, draft.keys_inside(target))} - {
+        ignore_file
+    }:
         raise ConflictError(f"{target} exists, so the private folder {root} was not moved")
     old = draft.live(store)
     operations.make_folder(

@@ -26,11 +26,11 @@ from aeorsync.storage.changes.permissions import (
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
-    discarded_version_record,
     conflict_copy_record,
     conflict_side_records,
+    discarded_version_record,
 )
-from aeorsync.storage.commit.path_state import is_leaf, state_of
+from aeorsync.storage.commit.path_state import is_file_or_symlink, state_of
 
 
 def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING) -> Version:
@@ -42,7 +42,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
     entry = draft.entry(to_key(path))
     visible = draft.live(path)
     if entry is None or visible is None or not visible.losers:
-        if is_leaf(visible) and has_visible_entries(draft, path, access):
+        if is_file_or_symlink(visible) and has_visible_entries(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
         raise no_conflict_error(path)
     chosen = pick_version(path, entry, pick)
@@ -123,7 +123,7 @@ def keep_both(
     if (
         entry is None
         or visible is None
-        or not (visible.losers or (has_content and is_leaf(visible)))
+        or not (visible.losers or (has_content and is_file_or_symlink(visible)))
     ):
         raise no_conflict_error(path)
     sides = (visible.winner, *visible.losers)
@@ -236,7 +236,9 @@ def undo_resolution(
     resolving_version = None if entry is None else entry.version(version_id)
     if resolving_version is None:
         raise ConflictError(f"{path} was changed since then; nothing was changed")
-    if not resolving_version.deleted and not any(is_same_state(resolving_version, side) for side in resolved.sides):
+    if not resolving_version.deleted and not any(
+        is_same_state(resolving_version, side) for side in resolved.sides
+    ):
         draft.write_tombstones([discarded_version_record(key, resolving_version)])
     _make_parent(draft, path)
     context = Entry((resolving_version,)).context
@@ -248,7 +250,9 @@ def undo_resolution(
     return shown, list(_delete_copies(draft, resolved, access))
 
 
-def _delete_copies(draft: Draft, resolved: ResolvedConflict, access: Access) -> Iterator[ConflictCopy]:
+def _delete_copies(
+    draft: Draft, resolved: ResolvedConflict, access: Access
+) -> Iterator[ConflictCopy]:
     """Delete the unchanged copies, and yield the others that are visible to the client."""
     for path, version_id in resolved.copies:
         visible = draft.live(path)

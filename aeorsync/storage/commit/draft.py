@@ -1,8 +1,8 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
-The writer thread calls `begin` and runs an operation on the draft. It then calls `keep_operation` if the
-operation succeeded, or `undo_operation` if it failed. Each operation sees the edits of the earlier
-successful operations. A draft never writes to the store.
+The writer thread calls `begin` and runs an operation on the draft. It then calls `keep_operation`
+if the operation succeeded, or `undo_operation` if it failed. Each operation sees the edits of the
+earlier successful operations. A draft never writes to the store.
 """
 
 from bisect import bisect_left, insort
@@ -110,7 +110,12 @@ class Draft:
         self._read_subtrees: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
-        self._undo_point = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo_operation`
+        self._undo_point = (
+            self.node,
+            self.last_dot,
+            self.owns_incarnation,
+            0,
+        )  # for `undo_operation`
         self.ended_dots: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations that other long operations may continue after this commit.
         self.reusable_dots: list[Dot] = []
@@ -144,7 +149,9 @@ class Draft:
         self.operations += 1
         # These records go first in the feed. Otherwise a peer could receive a page of edits
         # without them and store the replaced versions again.
-        self._kept.update({record_key: self._open[record_key] for record_key in self._leading_tombstones})
+        self._kept.update(
+            {record_key: self._open[record_key] for record_key in self._leading_tombstones}
+        )
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
         self._forgotten |= self._open_forgotten
@@ -222,7 +229,9 @@ class Draft:
         start, _ = below(key)
         if not is_within(self._first_edited(start), key):
             return is_within(self._live.first(start), key)
-        return any(dict(self._edited_inside(key)).values()) or bool(self.keys_inside(from_key(key)))
+        return any(dict(self._edited_inside(key)).values()) or bool(
+            self.keys_inside(from_key(key))
+        )
 
     def is_key_unused(self, key: bytes) -> bool:
         """Whether a key has no entry, not even a tombstone, and nothing live below it."""

@@ -40,7 +40,7 @@ from aeorsync.core.merge import (
 )
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
-from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader, default_arrival
+from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, default_arrival
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
@@ -129,7 +129,9 @@ def conflict_side_records(
         yield record_key, state_of(side, deleted=True, author=side.author)
 
 
-def conflict_copy_record(key: bytes, successor: Version, path: TreePath, copy: Version) -> Tombstone:
+def conflict_copy_record(
+    key: bytes, successor: Version, path: TreePath, copy: Version
+) -> Tombstone:
     """Return the record that locates a copy made when ``successor`` resolved a conflict."""
     return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _symlink_tombstone(path)
 
@@ -182,7 +184,9 @@ def list_discarded_versions(view: View, path: TreePath) -> Iterator[PastVersion]
     """Yield the retained discarded versions of a path, in no particular order."""
     for name, tombstone in _list_path_records(view, GIVEN_UP, path):
         if _ID.match(name):
-            yield PastVersion(version_from_tombstone(tombstone, name), tombstone.updated, "given up")
+            yield PastVersion(
+                version_from_tombstone(tombstone, name), tombstone.updated, "given up"
+            )
 
 
 def list_resolved_sides(
@@ -226,7 +230,9 @@ def with_stamp_from_name(tombstone: Version, name: re.Match[str], **changes: obj
     return msgspec.structs.replace(tombstone, stamp=stamp, node=int(name["node"], 16), **changes)
 
 
-def list_history_records(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
+def list_history_records(
+    view: View, prefix: bytes, path: TreePath
+) -> Iterator[tuple[bytes, bytes]]:
     """Yield the tombstones under a prefix that belong to a path or its descendants."""
     folder = from_key(prefix[:-1]) + path.rstrip("/")
     return view.tombstones(TreePath(folder), system=True)
@@ -242,7 +248,9 @@ def find_resolved_conflict(view: View, path: TreePath, version_id: str) -> Resol
             continue
         if side is not None:
             count = int(side["count"], 16)
-            sides.append(with_stamp_from_name(tombstone, side, deleted=side["deleted"] is not None))
+            sides.append(
+                with_stamp_from_name(tombstone, side, deleted=side["deleted"] is not None)
+            )
         elif rest.startswith(_COPY) and tombstone.target:
             copies.append((TreePath(tombstone.target), rest.removeprefix(_COPY)))
     # Some sides may not have arrived yet, or may already have expired.

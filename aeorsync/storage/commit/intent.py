@@ -2,8 +2,8 @@
 
     repository.commit(operation, by=intent)
 
-Changes that a node makes on its own use `NODE_INTENT`. A request has one intent for all its changes
-(`Call.intent`).
+Changes that a node makes on its own use `NODE_INTENT`. A request has one intent for all its
+changes (`Call.intent`).
 """
 
 from collections.abc import Callable, Mapping
@@ -86,7 +86,9 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
         """
         if self.write_check is not allow_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))
-            for path in islice(files, 1 if self.is_check_uniform and self.is_check_uniform() else None):
+            for path in islice(
+                files, 1 if self.is_check_uniform and self.is_check_uniform() else None
+            ):
                 if reason := self.write_check(path):
                     error = ReadOnlyError(reason)
                     error.path = path

@@ -47,10 +47,10 @@ from aeorsync.storage.commit.arrivals import ArrivalReader
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     PastVersion,
+    discarded_version_record,
+    list_discarded_versions,
     version_from_tombstone,
     with_stamp_from_name,
-    list_discarded_versions,
-    discarded_version_record,
 )
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.commit.succession import (
@@ -108,7 +108,9 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
     hidden = newly_hidden_versions(before, after)
     if key in draft.told:
         lost = [
-            old for old in replaced_versions(before, after) if _was_replaced_unretained(draft, key, old, after)
+            old
+            for old in replaced_versions(before, after)
+            if _was_replaced_unretained(draft, key, old, after)
         ]
         return lost + [
             old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None

@@ -54,6 +54,6 @@ def kind_of(visible: VisibleVersions | None) -> int:
     return visible.winner.kind if visible is not None and visible.is_live else 0
 
 
-def is_leaf(visible: VisibleVersions | None) -> bool:
+def is_file_or_symlink(visible: VisibleVersions | None) -> bool:
     """Whether the live version at a path is a file or a symlink."""
     return visible is not None and visible.winner.kind != Kind.DIRECTORY

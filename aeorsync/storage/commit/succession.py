@@ -17,13 +17,13 @@ from aeorsync.core.merge import (
 )
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
-    ArrivalTime,
     ArrivalReader,
+    ArrivalTime,
     NewVersion,
     arrival_from_record,
+    build_arrival_records,
     default_arrival,
     record_key,
-    build_arrival_records,
 )
 from aeorsync.storage.commit.draft import Draft
 

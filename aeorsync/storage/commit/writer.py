@@ -207,7 +207,9 @@ class Writer:
         self._worker.call()
         return future
 
-    def run_apart(self, run: Callable[[Draft], T], by: Intent = NODE_INTENT) -> Callable[[Draft], T]:
+    def run_apart(
+        self, run: Callable[[Draft], T], by: Intent = NODE_INTENT
+    ) -> Callable[[Draft], T]:
         """Run a long operation outside the writer, and return an operation that adds its edits.
 
         Other operations are committed in the meantime. If they change anything that the long
@@ -417,7 +419,9 @@ class Writer:
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
         """Return the responses that other processes may have stored since the first lookup."""
-        names = [one.by.stored_response.name for one in group if one.by.stored_response is not None]
+        names = [
+            one.by.stored_response.name for one in group if one.by.stored_response is not None
+        ]
         return self._store.answers(names) if names and self._store.is_shared else {}
 
     def _run_one(

@@ -120,7 +120,9 @@ class ReadTable:
             while len(text := b64encode(msgspec.msgpack.encode(reads))) > MAX_TARGET:
                 del reads[0]
             content = Content(content_hash(text), len(text))
-            state = PathState(kind=Kind.SYMLINK, deleted=True, content=content, target=text.decode())
+            state = PathState(
+                kind=Kind.SYMLINK, deleted=True, content=content, target=text.decode()
+            )
             draft.write(self._path(number), state)
         self._changed.clear()
 

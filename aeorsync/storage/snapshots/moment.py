@@ -39,7 +39,7 @@ from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion
-from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
+from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_base
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
@@ -380,7 +380,7 @@ def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: b
         raise ConflictError(f"{path} is a folder now; move or delete it first")
     above = next(filter(None, map(draft.live, ancestors(path))), None)
     # Within the restored tree, a file at a parent path also existed: two nodes had created both.
-    if parent(path) != ROOT and (is_top or not is_leaf(above)):
+    if parent(path) != ROOT and (is_top or not is_file_or_symlink(above)):
         make_folder(draft, parent(path))
     for version in () if entry is None else _live_versions(entry):
         past.retain_version(draft, key, version)

@@ -221,7 +221,9 @@ def _is_folder(data: bytes | None) -> bool:
 def _is_one_file(plan: _Plan) -> bool:
     """Whether the plan restores one file or symlink, at a path short enough for `past.retain_version`."""
     (key, data), *others = plan
-    return not others and data is not None and not _is_folder(data) and len(key) < past.MAX_KEY_LENGTH
+    return (
+        not others and data is not None and not _is_folder(data) and len(key) < past.MAX_KEY_LENGTH
+    )
 
 
 def _differs(entry: Entry | None, data: bytes | None) -> bool:

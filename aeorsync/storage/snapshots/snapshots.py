@@ -228,7 +228,9 @@ def promote_fork(
     fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
         raise not_replicated_error(f"the base tree of the fork {fork.name}")
-    before = auto_snapshot(repository, draft, "promote") if draft.keys_inside(fork.folder) else None
+    before = (
+        auto_snapshot(repository, draft, "promote") if draft.keys_inside(fork.folder) else None
+    )
     promoted = forking.promote(draft, fork)
     if promoted.private:  # deleting the fork would lose its changes to private folders
         return fork, before, promoted

@@ -15,7 +15,7 @@ from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
-from aeorsync.storage.commit.arrivals import ArrivalTime, ArrivalReader
+from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime
 from aeorsync.storage.commit.given_up import PastVersion, list_history_records, list_resolved_sides
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.tree.snapshot_records import REPLACED

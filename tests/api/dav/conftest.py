@@ -39,7 +39,9 @@ def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
     def operation(draft: Draft) -> None:
         state = PathState(kind=kind)
         if kind == Kind.FILE:
-            state = PathState(kind=kind, content=call.repository.store_bytes(b"file", is_ours=False))
+            state = PathState(
+                kind=kind, content=call.repository.store_bytes(b"file", is_ours=False)
+            )
         draft.write(TreePath(path), state, ())
 
     call.repository.commit(operation).result()

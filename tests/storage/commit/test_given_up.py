@@ -16,10 +16,10 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.chunk_access import DAY_MS
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.given_up import (
+    conflict_side_records,
     discarded_version_key,
     find_resolved_conflict,
     list_discarded_versions,
-    conflict_side_records,
 )
 from aeorsync.storage.commit.past import MAX_BASE_SIZE
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector

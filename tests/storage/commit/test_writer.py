@@ -222,7 +222,9 @@ def test_commit_of_a_prepared_move_does_no_per_file_work(
     ready, asked = node.run_detached(MOVING), list[str]()
     put(node, "/moved beside", b"x")
     with patch.object(merkle, "is_boundary", wraps=merkle.is_boundary) as cuts:
-        node.commit(ready, Intent(write_check=asked.append, is_check_uniform=lambda: True)).result(30)
+        node.commit(ready, Intent(write_check=asked.append, is_check_uniform=lambda: True)).result(
+            30
+        )
     assert (cuts.call_count < 500, len(asked)) == (True, 1)
     with node.view() as view:
         assert len(list(view.children("/moved"))) == 1000
