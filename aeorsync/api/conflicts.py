@@ -63,7 +63,7 @@ from aeorsync.storage.changes.resolve import (
     undo_resolution,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import ResolvedConflict, find_resolved_conflict
+from aeorsync.storage.commit.resolved_conflicts import ResolvedConflict, find_resolved_conflict
 from aeorsync.storage.repository import Conflict
 from aeorsync.storage.snapshots.history import history
 from aeorsync.wire import limits

@@ -15,7 +15,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import PastVersion, discarded_version_key
+from aeorsync.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.conflicts import Kept
 

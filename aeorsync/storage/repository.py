@@ -17,7 +17,7 @@ from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import is_history_key
+from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, compose
 from aeorsync.storage.content.files import LostChunks, lacking, store_chunks

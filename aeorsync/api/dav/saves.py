@@ -35,8 +35,11 @@ from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.bridge import await_result
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
-from aeorsync.storage.commit.given_up import discarded_version_key, discarded_version_record
 from aeorsync.storage.commit.path_state import live_versions, state_of
+from aeorsync.storage.commit.resolved_conflicts import (
+    discarded_version_key,
+    discarded_version_record,
+)
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     DisplacedVersions,

@@ -24,7 +24,7 @@ from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.given_up import PastVersion
+from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.snapshots.history import HistoryStep, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, Kept

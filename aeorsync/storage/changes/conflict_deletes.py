@@ -15,8 +15,9 @@ versions exist, in conflict.
 
 A client deletes several versions one by one, using the ids that it knows, and the first deletion
 changes the id of one of the others. A tombstone therefore records the former id of the new version
-(`storage.commit.given_up`). Any client may use that id to edit the version. Only the author of the
-rewrite may use it to delete the version, because the version is new to everyone else.
+(`storage.commit.resolved_conflicts`). Any client may use that id to edit the version. Only the
+author of the rewrite may use it to delete the version, because the version is new to everyone
+else.
 """
 
 from collections.abc import Sequence
@@ -27,8 +28,8 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.knowledge import is_within, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import former_dots, former_id_record, was_rewritten
 from aeorsync.storage.commit.path_state import state_of
+from aeorsync.storage.commit.resolved_conflicts import former_dots, former_id_record, was_rewritten
 
 
 def extend_base(

@@ -24,13 +24,13 @@ from aeorsync.storage.changes.permissions import (
     require_move,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import (
+from aeorsync.storage.commit.path_state import is_file_or_symlink, state_of
+from aeorsync.storage.commit.resolved_conflicts import (
     ResolvedConflict,
     conflict_copy_record,
     conflict_side_records,
     discarded_version_record,
 )
-from aeorsync.storage.commit.path_state import is_file_or_symlink, state_of
 
 
 def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING) -> Version:

@@ -28,8 +28,8 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError
-from aeorsync.storage.commit.given_up import Tombstone, resolution_records
 from aeorsync.storage.commit.path_state import PathState, kind_of, live_versions, state_of
+from aeorsync.storage.commit.resolved_conflicts import Tombstone, resolution_records
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within

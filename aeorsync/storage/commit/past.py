@@ -45,14 +45,14 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import (
+from aeorsync.storage.commit.path_state import state_of
+from aeorsync.storage.commit.resolved_conflicts import (
     PastVersion,
     discarded_version_record,
     list_discarded_versions,
     version_from_tombstone,
     with_stamp_from_name,
 )
-from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.commit.succession import (
     ArrivalRecorder,
     newly_hidden_versions,
@@ -263,10 +263,10 @@ class ConflictBases:
 
     A version identifies its base only by content hash, and the base is replaced before any
     conflict is known. The writer therefore remembers small files that were replaced recently. When
-    a conflict arises, its base is retained like a discarded version (`storage.commit.given_up`):
-    on all nodes, and for as long as a deleted file. Every node that still remembers the base and
-    has its content does this. The content may have been garbage-collected before the conflict
-    arose.
+    a conflict arises, its base is retained like a discarded version
+    (`storage.commit.resolved_conflicts`): on all nodes, and for as long as a deleted file. Every
+    node that still remembers the base and has its content does this. The content may have been
+    garbage-collected before the conflict arose.
     """
 
     def __init__(self, touch: Callable[[Collection[Content]], bool]) -> None:

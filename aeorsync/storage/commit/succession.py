@@ -2,8 +2,9 @@
 
 Every state that leaves a path is recorded in one of three ways. It continues in a new version (its
 *heir*: a deletion, or the same state with another date), is retained as a side of a resolved
-conflict (`storage.commit.given_up`), or is retained as a replaced version (`storage.commit.past`).
-An heir inherits the arrival time of the state (`storage.commit.arrivals`).
+conflict (`storage.commit.resolved_conflicts`), or is retained as a replaced version
+(`storage.commit.past`). An heir inherits the arrival time of the state
+(`storage.commit.arrivals`).
 """
 
 from collections.abc import Callable, Iterator

@@ -31,7 +31,7 @@ from typing import TypeVar
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import is_history_key
+from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.content.files import FileReader, PeekingSource, lacking
 from aeorsync.storage.store.base import Store

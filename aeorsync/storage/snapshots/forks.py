@@ -41,8 +41,8 @@ from aeorsync.core.versions import (
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import Tombstone
 from aeorsync.storage.commit.path_state import PathState, state_of
+from aeorsync.storage.commit.resolved_conflicts import Tombstone
 from aeorsync.storage.records.followed import delete_record
 from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork

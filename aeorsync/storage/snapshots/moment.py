@@ -38,8 +38,8 @@ from aeorsync.storage.changes.operations import delete_entry, make_folder
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of, state_of
+from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_base
 from aeorsync.storage.snapshots.timeline import Timeline, timelines

@@ -16,8 +16,12 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime
-from aeorsync.storage.commit.given_up import PastVersion, list_history_records, list_resolved_sides
 from aeorsync.storage.commit.past import parse
+from aeorsync.storage.commit.resolved_conflicts import (
+    PastVersion,
+    list_history_records,
+    list_resolved_sides,
+)
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View
 

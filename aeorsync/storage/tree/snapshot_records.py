@@ -6,8 +6,8 @@ any other file:
     /.aeordb-system/snapshots/<id>.json      a snapshot
     /.aeordb-system/forks/<id>.json          a fork and its base tree
     /.aeordb-system/forks/<id>/...           the changes made in the fork
-    /.aeordb-system/forks/given-up/...       discarded versions (`storage.commit.given_up`)
-    /.aeordb-system/forks/settled/...        resolved conflicts (`storage.commit.given_up`)
+    /.aeordb-system/forks/given-up/...       discarded versions (`storage.commit.resolved_conflicts`)
+    /.aeordb-system/forks/settled/...        resolved conflicts (`storage.commit.resolved_conflicts`)
     /.aeordb-system/forks/replaced/...       replaced versions (`storage.commit.past`)
 
 Past versions are not forks, but are stored under ``forks/`` because peer filters exclude anything

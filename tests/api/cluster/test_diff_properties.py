@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.storage.commit.given_up import is_history_key
+from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.wire import limits

@@ -15,13 +15,13 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.chunk_access import DAY_MS
 from aeorsync.storage.commit import past
-from aeorsync.storage.commit.given_up import (
+from aeorsync.storage.commit.past import MAX_BASE_SIZE
+from aeorsync.storage.commit.resolved_conflicts import (
     conflict_side_records,
     discarded_version_key,
     find_resolved_conflict,
     list_discarded_versions,
 )
-from aeorsync.storage.commit.past import MAX_BASE_SIZE
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, text

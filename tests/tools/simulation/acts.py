@@ -28,8 +28,8 @@ from aeorsync.storage.changes.operations import (
 )
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import find_resolved_conflict
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
+from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import Seen, require
 from tests.tools.simulation.nodes import Claims, Node

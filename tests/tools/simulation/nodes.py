@@ -11,7 +11,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import EMPTY, Reader
 from aeorsync.core.versions import Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import former_dots
+from aeorsync.storage.commit.resolved_conflicts import former_dots
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import MEMBERS, Members
