@@ -13,7 +13,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind, Version
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
 from aeorsync.storage.content.files import LostChunkError
@@ -49,7 +49,10 @@ def retained_versions(draft: Draft, path: TreePath, replaced: Iterable[Version])
 
 
 def _is_retained(draft: Draft, key: bytes, version: Version) -> bool:
-    record_keys = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
+    record_keys = (
+        replaced_versions.replaced_version_key(key, version),
+        discarded_version_key(key, version.id),
+    )
     return any(
         record_key is not None and draft.entry(record_key) is not None
         for record_key in record_keys

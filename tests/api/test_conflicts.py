@@ -12,7 +12,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
-from aeorsync.storage.commit.past import MAX_BASE_SIZE
+from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_framed, committed, file, names, upload
 from tests.api.conflicted import conflict, conflicts, settle, show

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import replaced_versions
 from tests.folder.stories import Make, Person, edit_at_once, share, sync
 from tests.support.hosts import Host, pull
 
@@ -116,7 +116,7 @@ def test_two_users_who_sync_one_folder_in_turns_get_no_conflict(person: Make) ->
     bob.write("plan.txt", "monday")
     sync(bob, ada, eve)
     # However long the test takes, the node sees Bob's saves within one second.
-    with patch.object(past, "MIN_LIFETIME_MS", 3_600_000):
+    with patch.object(replaced_versions, "MIN_LIFETIME_MS", 3_600_000):
         bob.write("plan.txt", "tuesday")
         sync(bob, ada)
         bob.write("plan.txt", "wednesday")

@@ -38,7 +38,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, delete_entry, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import Note, Notes, msgpack_encoding
 from aeorsync.storage.tree.views import View

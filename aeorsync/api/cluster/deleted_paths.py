@@ -32,7 +32,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.runtime import bridge
-from aeorsync.storage.commit.past import find_past_version, past_versions
+from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree import move_records

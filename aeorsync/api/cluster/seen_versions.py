@@ -65,7 +65,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits

@@ -58,7 +58,7 @@ from aeorsync.storage.changes.permissions import (
     require_create,
 )
 from aeorsync.storage.changes.resolve import keep_both
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.dav_reads import Read
 
@@ -102,7 +102,7 @@ class _PutOperation:
         if before is not None and not version.content.size:
             for old in before.versions:
                 if old.content.size and not old.deleted:
-                    past.retain_version(draft, key, old)
+                    replaced_versions.retain_version(draft, key, old)
         client = Client(self.call, draft, self.began_ms)
         if client.has_record(self.path):
             version = client.record_write(draft, self.path, version, before)

@@ -30,7 +30,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.past import find_past_version
+from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.beginning import earliest_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions

@@ -41,7 +41,7 @@ from aeorsync.remote.peer import STREAM_TIMEOUT_S
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader

@@ -3,7 +3,7 @@
 Every state that leaves a path is recorded in one of three ways. It continues in a new version (its
 *heir*: a deletion, or the same state with another date), is retained as a side of a resolved
 conflict (`storage.commit.resolved_conflicts`), or is retained as a replaced version
-(`storage.commit.past`). An heir inherits the arrival time of the state
+(`storage.commit.replaced_versions`). An heir inherits the arrival time of the state
 (`storage.commit.arrivals`).
 """
 

@@ -30,7 +30,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import DetachedEdits, Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.commit.past import ConflictBases, retain_replaced_versions
+from aeorsync.storage.commit.replaced_versions import ConflictBases, retain_replaced_versions
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import ContentPlacement

@@ -16,7 +16,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.thinning import Span, removable_versions
 from aeorsync.core.versions import Entry, decode_entry
-from aeorsync.storage.commit.past import parse
+from aeorsync.storage.commit.replaced_versions import parse
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.snapshot_records import REPLACED, REPLACED_PATH

@@ -15,7 +15,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.storage.commit.arrivals import ArrivalTime
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.resolved_conflicts import EndReason, PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree import move_records

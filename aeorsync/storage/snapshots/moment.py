@@ -36,7 +36,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import ConflictError, CorruptError
 from aeorsync.storage.changes.operations import delete_entry, make_folder
 from aeorsync.storage.changes.permissions import require_put
-from aeorsync.storage.commit import confirmations, past
+from aeorsync.storage.commit import confirmations, replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of, state_of
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
@@ -383,7 +383,7 @@ def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: b
     if parent(path) != ROOT and (is_top or not is_file_or_symlink(above)):
         make_folder(draft, parent(path))
     for version in () if entry is None else _live_versions(entry):
-        past.retain_version(draft, key, version)
+        replaced_versions.retain_version(draft, key, version)
     for version in reversed(then.versions):
         state = state_of(version, base=restored_base(entry, then.versions))
         draft.write(path, state, () if entry is None else entry.context)

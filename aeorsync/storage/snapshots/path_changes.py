@@ -18,7 +18,7 @@ from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, record_key
-from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
+from aeorsync.storage.commit.replaced_versions import DELETED_MARK, dot_in_name, parse
 from aeorsync.storage.commit.resolved_conflicts import PastVersion, list_resolved_sides
 from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
 from aeorsync.storage.tree.views import View

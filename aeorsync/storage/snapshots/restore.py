@@ -5,7 +5,8 @@ A restore is therefore an ordinary change: it replicates, and it may conflict wi
 on other nodes. Paths that were in conflict in the old state are in conflict again.
 
 The same commit creates a snapshot of the state before the restore. If snapshots are disabled, only
-a single file can be restored, and the replaced version is retained (`storage.commit.past`).
+a single file can be restored, and the replaced version is retained
+(`storage.commit.replaced_versions`).
 
 Existing private folders are not changed (`storage.tree.private_folders`).
 """
@@ -25,7 +26,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, 
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.changes.permissions import require_put
-from aeorsync.storage.commit import confirmations, past
+from aeorsync.storage.commit import confirmations, replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.repository import Repository
@@ -150,7 +151,7 @@ def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
     entry = draft.entry(key)
     found = [one for one in _sorted(entry) if one.kind != Kind.DIRECTORY] if entry else []
     for one in found:
-        past.retain_version(draft, key, one)
+        replaced_versions.retain_version(draft, key, one)
     return found
 
 
@@ -219,10 +220,13 @@ def _is_folder(data: bytes | None) -> bool:
 
 
 def _is_one_file(plan: _Plan) -> bool:
-    """Whether the plan restores one file or symlink, at a path short enough for `past.retain_version`."""
+    """Whether the plan restores one file or symlink, at a path short enough for `replaced_versions.retain_version`."""
     (key, data), *others = plan
     return (
-        not others and data is not None and not _is_folder(data) and len(key) < past.MAX_KEY_LENGTH
+        not others
+        and data is not None
+        and not _is_folder(data)
+        and len(key) < replaced_versions.MAX_KEY_LENGTH
     )
 
 

@@ -1,7 +1,7 @@
 """Finds the versions that each path had at a given time, from their start and end times.
 
-The sources are the current entries, the replaced versions (`storage.commit.past`), the sides of
-resolved conflicts and the arrival records (`storage.commit.arrivals`).
+The sources are the current entries, the replaced versions (`storage.commit.replaced_versions`),
+the sides of resolved conflicts and the arrival records (`storage.commit.arrivals`).
 """
 
 from collections import defaultdict
@@ -16,7 +16,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime
-from aeorsync.storage.commit.past import parse
+from aeorsync.storage.commit.replaced_versions import parse
 from aeorsync.storage.commit.resolved_conflicts import (
     PastVersion,
     list_history_records,

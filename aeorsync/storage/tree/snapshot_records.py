@@ -8,7 +8,7 @@ any other file:
     /.aeordb-system/forks/<id>/...           the changes made in the fork
     /.aeordb-system/forks/given-up/...       discarded versions (`storage.commit.resolved_conflicts`)
     /.aeordb-system/forks/settled/...        resolved conflicts (`storage.commit.resolved_conflicts`)
-    /.aeordb-system/forks/replaced/...       replaced versions (`storage.commit.past`)
+    /.aeordb-system/forks/replaced/...       replaced versions (`storage.commit.replaced_versions`)
 
 Past versions are not forks, but are stored under ``forks/`` because peer filters exclude anything
 there along with the path that it belongs to, even on nodes that predate version history, whereas

@@ -15,7 +15,7 @@ from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
 from aeorsync.storage.changes.operations import FileState, copy, delete, put_file
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots

@@ -14,7 +14,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import SymlinkState, put_symlink
 from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
-from aeorsync.storage.commit.past import find_past_version
+from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner

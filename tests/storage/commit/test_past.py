@@ -11,7 +11,7 @@ from aeorsync.core.paths import to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.storage.changes.operations import delete, rename, undelete
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.commit.past import (
+from aeorsync.storage.commit.replaced_versions import (
     MAX_PER_MINUTE,
     MIN_LIFETIME_MS,
     find_past_version,

@@ -14,8 +14,8 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.chunk_access import DAY_MS
-from aeorsync.storage.commit import past
-from aeorsync.storage.commit.past import MAX_BASE_SIZE
+from aeorsync.storage.commit import replaced_versions
+from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
 from aeorsync.storage.commit.resolved_conflicts import (
     conflict_side_records,
     discarded_version_key,
@@ -107,7 +107,7 @@ def test_filter_that_passes_a_path_also_passes_its_history(node, included, passe
     sides = dict(conflict_side_records(key, version, [version]))
     for place in (
         discarded_version_key(key, "1f-1"),
-        past.replaced_version_key(key, version),
+        replaced_versions.replaced_version_key(key, version),
         *sides,
     ):
         assert key_matches_filter(Filter.parse([included]), place) is passes

@@ -8,7 +8,7 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.thinning import thin

@@ -16,7 +16,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_purged_version
-from aeorsync.storage.commit.past import past_versions, replaced_version_key
+from aeorsync.storage.commit.replaced_versions import past_versions, replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.records.members import Members

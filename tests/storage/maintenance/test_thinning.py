@@ -7,7 +7,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import HOUR_MS
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import held, snapshot

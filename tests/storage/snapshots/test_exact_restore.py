@@ -18,7 +18,7 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import operations, resolve
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository

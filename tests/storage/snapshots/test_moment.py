@@ -9,7 +9,7 @@ from aeorsync.core.versions import decode_entry
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.commit.past import find_past_version, past_versions
+from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import (

@@ -85,7 +85,7 @@ from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
 from aeorsync.search.words import parse_query
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_facts, purges
 from aeorsync.storage.records import policies as policy_records
 from aeorsync.storage.records.public_links import LinkUse
@@ -1532,7 +1532,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "name of a replaced version",
-        lambda data: past.parse(data, TOMBSTONE),
+        lambda data: replaced_versions.parse(data, TOMBSTONE),
         lines("0180000000000000.7.1f-2a", "1.1.1-1.deleted"),
         ("storage.commit.past:parse",),
     ),

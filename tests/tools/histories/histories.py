@@ -47,7 +47,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.commit.past import MIN_LIFETIME_MS, past_versions
+from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.maintenance.thinning import thin
 from tests.api.conftest import NoMember

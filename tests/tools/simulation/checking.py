@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Entry, Kind, decode_entry
-from aeorsync.storage.commit.past import parse, past_versions
+from aeorsync.storage.commit.replaced_versions import parse, past_versions
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, read_every
 from aeorsync.storage.tree.views import is_system_key
 from tests.tools.simulation.history import BrokenError, require
