@@ -260,7 +260,7 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
 
 
 def _outline_expression(outline: bytes) -> str:
-    """Return the expression for a glob outline, or an empty string if it matches all."""
+    """Return the expression for a glob template, or an empty string if it matches all."""
     *above, name = outline.split(b"/")
     fixed = list(takewhile(_is_fixed, above))
     tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []

@@ -55,7 +55,7 @@ def check_parts(described: bytes) -> bytes:
 def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
     """Return the delta steps that build a chunk from the concatenated old chunks.
 
-    ``described`` holds the signature of each old chunk, as returned by `chunk_signature`.
+    ``signatures`` holds the signature of each old chunk, as returned by `chunk_signature`.
     """
     offsets: dict[tuple[int, bytes], int] = {}
     offset = 0
@@ -63,7 +63,8 @@ def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
         offsets.setdefault((size, mark), offset)
         offset += size
     steps: list[bytes] = []
-    # `done` bytes are covered; the last copy, `length` bytes from `place`, is not in `steps` yet.
+    # `done` bytes are covered. The last copy, `length` bytes from `copy_start`, is not in `steps`
+    # yet.
     done = place = length = 0
     for start, size, mark in _iter_hashed_parts(plain):
         found = offsets.get((size, mark))
