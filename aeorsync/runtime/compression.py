@@ -97,7 +97,7 @@ def decompress(compressed: bytes | memoryview, size: int) -> bytes:
     try:
         stated = zstandard.frame_content_size(compressed)
         if stated != size or stated > MAX_CHUNK:
-            raise CorruptError("a chunk states a wrong size")
+            raise CorruptError("a chunk declares a wrong size")
         decompressor = _decompressors.lend()
         try:
             return decompressor.decompress(compressed, max_output_size=MAX_CHUNK)
@@ -130,7 +130,7 @@ def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
     try:
         stated = zstandard.frame_content_size(delta)
         if stated != size or stated > MAX_CHUNK:
-            raise CorruptError("a delta states a wrong size")
+            raise CorruptError("a delta declares a wrong size")
         dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
         unpacker = zstandard.ZstdDecompressor(dict_data=dictionary, max_window_size=1 << 21)
         return unpacker.decompress(delta, max_output_size=MAX_CHUNK)

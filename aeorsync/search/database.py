@@ -123,7 +123,7 @@ def _check_version(database: sqlite3.Connection) -> None:
     if version == 0:
         database.executescript(_SCHEMA)
     elif version != _VERSION:
-        text = f"it is of version {version}, this is {_VERSION}"
+        text = f"the index has version {version}, but {_VERSION} is required"
         raise sqlite3.OperationalError(text)
 
 

@@ -173,7 +173,7 @@ def old_office_text(data: bytes) -> Iterator[str]:
             raise ValueError(text)
         yield from _slides(slides)
     else:
-        text = "it has neither a text nor slides"
+        text = "it contains neither a document nor slides"
         raise ValueError(text)
 
 

@@ -104,7 +104,7 @@ def data_references(
     for count, (offset, name, size) in enumerate(found, 1):
         first = offset if first is None else first
         if count > (offset + size - first) // DENSITY + SLACK:
-            raise CorruptError("the file is cut into more chunks than any file needs")
+            raise CorruptError("the file is split into too many chunks for its size")
         yield offset, name, size
 
 
@@ -150,7 +150,7 @@ def _descend(
 def check_piece(body: bytes, size: int) -> bytes:
     """Return ``body``, or raise `CorruptError` unless it covers exactly ``size`` bytes."""
     if not body or len(body) % REF_SIZE or len(body) > _PIECE_MAX * REF_SIZE:
-        raise CorruptError("a manifest piece is torn or too long")
+        raise CorruptError("a manifest piece is truncated or too long")
     if sum(below for _, below in check_references(body)) != size:
         raise CorruptError("a manifest piece does not add up to the size its parent states")
     return body

@@ -29,7 +29,7 @@ class FileOutcome(Enum):
 
     STAYS = "stays"
     DELETED = "deleted"
-    ASKED = "somebody decides"
+    ASKED = "a user decides"
 
 
 def decide_outcome(

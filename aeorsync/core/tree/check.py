@@ -66,9 +66,9 @@ def _position_mismatches(position: TreePosition, node: Node) -> Iterator[str]:
     if position.level is None and node.level and len(keys) == 1:
         yield "it is a root with a single child"
     if position.level not in {None, node.level}:
-        yield f"it is of level {node.level}, not {position.level}"
+        yield f"its level is {node.level}, not {position.level}"
     if position.last not in {None, keys[-1]}:
-        yield "it ends with another key than the node above says"
+        yield "its last key differs from the key that its parent declares"
     count = sum(map(child_count, node.values)) if node.level else len(keys)
     if position.count not in {None, count}:
         yield f"{count} entries are below it, not {position.count}"
@@ -79,7 +79,7 @@ def _position_mismatches(position: TreePosition, node: Node) -> Iterator[str]:
 def _cut_problem(node: Node, *, is_edge: bool) -> str | None:
     keys = node.keys
     if is_capped(keys[:-1]) or any(is_boundary(node.level, key) for key in keys[:-1]):
-        return "it goes on where a node must end"
+        return "it continues past a node boundary"
     if not (is_edge or is_capped(keys) or is_boundary(node.level, keys[-1])):
-        return "it ends where no node may end"
+        return "it does not end at a node boundary"
     return None

@@ -187,7 +187,7 @@ def check_node(body: bytes, position: TreePosition) -> Node:
     if problem is None and encode_node(node) != body:
         problem = "its bytes are not canonical"
     if problem is not None:
-        raise BadRequestError(f"a tree node breaks the rules: {problem}")
+        raise BadRequestError(f"a tree node is invalid: {problem}")
     return node
 
 
