@@ -77,25 +77,25 @@ class Chunker:
             raise RuntimeError(message)
 
     def _cut(self, data: bytes) -> Iterator[memoryview]:
-        fresh = memoryview(data)
+        new_data = memoryview(data)
         if before := len(self._rest):
             # Copies no more than the first chunk can hold.
-            joined = self._rest + fresh[: self._chunking.longest - before]
+            joined = self._rest + new_data[: self._chunking.longest - before]
             first = next(self._certain(joined), 0)
             if not first:
                 self._rest = joined
                 return
             yield memoryview(joined)[:first]
             if first >= before:
-                fresh = fresh[first - before :]
+                new_data = new_data[first - before :]
             else:
                 # The chunker reads two bytes at a time, so it had not yet seen an odd last byte.
-                fresh = memoryview(self._rest[first:] + data)
+                new_data = memoryview(self._rest[first:] + data)
         start = 0
-        for stop in self._certain(fresh):
-            yield fresh[start:stop]
+        for stop in self._certain(new_data):
+            yield new_data[start:stop]
             start = stop
-        self._rest = bytes(fresh[start:])
+        self._rest = bytes(new_data[start:])
 
     def _certain(self, data: Buffer) -> Iterator[int]:
         """Yield chunk boundaries, except a boundary that more data could still move."""
