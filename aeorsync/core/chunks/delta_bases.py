@@ -75,12 +75,12 @@ def _changed_chunk_runs(
 
 
 def _old_chunk_spans(
-    old: Sequence[Reference], places: range, kept: Collection[bytes], length: int
+    old: Sequence[Reference], indexes: range, kept: Collection[bytes], length: int
 ) -> Iterator[_Span]:
     """Yield old chunks, each with its start and end, until one is kept or ``length`` is full."""
     at = 0
-    for place in places:
-        name, size = old[place]
+    for index in indexes:
+        name, size = old[index]
         if name in kept or at >= length:
             return
         yield name, at, at + size
