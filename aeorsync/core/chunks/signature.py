@@ -45,37 +45,37 @@ def chunk_signature(plain: bytes | memoryview) -> bytes:
     return b"".join(_PART.pack(size, mark) for _, size, mark in _iter_hashed_parts(plain))
 
 
-def check_parts(described: bytes) -> bytes:
+def check_parts(signatures: bytes) -> bytes:
     """Validate and return a chunk signature received from another node or client."""
-    if len(described) % _PART.size:
+    if len(signatures) % _PART.size:
         raise BadRequestError("the chunk signature is truncated")
-    return described
+    return signatures
 
 
-def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
+def encode_delta(plain: bytes, signatures: Sequence[bytes]) -> bytes:
     """Return the delta steps that build a chunk from the concatenated old chunks.
 
     ``signatures`` holds the signature of each old chunk, as returned by `chunk_signature`.
     """
     offsets: dict[tuple[int, bytes], int] = {}
     offset = 0
-    for size, mark in _PART.iter_unpack(b"".join(described)):
+    for size, mark in _PART.iter_unpack(b"".join(signatures)):
         offsets.setdefault((size, mark), offset)
         offset += size
     steps: list[bytes] = []
     # `done` bytes are covered. The last copy, `length` bytes from `copy_start`, is not in `steps`
     # yet.
-    done = place = length = 0
+    done = copy_start = length = 0
     for start, size, mark in _iter_hashed_parts(plain):
         found = offsets.get((size, mark))
         if found is None:
             continue
-        if start != done or found != place + length:
-            steps += (*_copy(place, length), *_encode_literal(plain[done:start]))
-            place, length = found, 0
+        if start != done or found != copy_start + length:
+            steps += (*_copy(copy_start, length), *_encode_literal(plain[done:start]))
+            copy_start, length = found, 0
         length += size
         done = start + size
-    steps += (*_copy(place, length), *_encode_literal(plain[done:]))
+    steps += (*_copy(copy_start, length), *_encode_literal(plain[done:]))
     return b"".join(steps)
 
 
@@ -111,8 +111,8 @@ def apply_delta(steps: bytes, old: bytes, size: int) -> bytes:
     return bytes(made)
 
 
-def _copy(place: int, length: int) -> tuple[bytes, ...]:
-    return (_COPY.pack(place, length),) if length else ()
+def _copy(copy_start: int, length: int) -> tuple[bytes, ...]:
+    return (_COPY.pack(copy_start, length),) if length else ()
 
 
 def _encode_literal(data: bytes) -> tuple[bytes, ...]:
