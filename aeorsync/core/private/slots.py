@@ -96,20 +96,20 @@ class Slot(msgspec.Struct, frozen=True):
     label: bytes  # encrypted name of the passphrase's owner
 
     @classmethod
-    def make(cls, key: FolderKey, stretched: PassphraseKeys, label: str, nonce: bytes) -> "Slot":
+    def make(cls, key: FolderKey, derived: PassphraseKeys, label: str, nonce: bytes) -> "Slot":
         """Return the slot of a passphrase; the nonce is random."""
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(
-            key.secret, CONTEXT.encode(), nonce, stretched.wrap
+            key.secret, CONTEXT.encode(), nonce, derived.wrap
         )
-        return cls(stretched.check, nonce, box, key.encrypt("label", label.encode()))
+        return cls(derived.check, nonce, box, key.encrypt("label", label.encode()))
 
-    def open(self, stretched: PassphraseKeys) -> FolderKey | None:
+    def open(self, derived: PassphraseKeys) -> FolderKey | None:
         """Return the folder's key; None if this is not the slot of that passphrase."""
-        if not hmac.compare_digest(self.check, stretched.check):
+        if not hmac.compare_digest(self.check, derived.check):
             return None
         try:
             secret = crypto_aead_xchacha20poly1305_ietf_decrypt(
-                self.box, CONTEXT.encode(), self.nonce, stretched.wrap
+                self.box, CONTEXT.encode(), self.nonce, derived.wrap
             )
         except (CryptoError, ValueError) as error:
             raise ForgedError("the slot of this passphrase was changed") from error
