@@ -113,14 +113,14 @@ class FailureDetector:
         return limit_s + max(0.0, self._due_s - heartbeat_s)
 
     def _phi(self, silence: float) -> float:
-        pauses, settings = self._pauses, self._settings
-        if len(pauses) < min(_MIN_SAMPLES, settings.samples):
+        intervals, settings = self._pauses, self._settings
+        if len(intervals) < min(_MIN_SAMPLES, settings.samples):
             return min(MAX_PHI, settings.phi_threshold * silence / self._limit_s)
         late = silence - TOLERATED_MISSES * self._due_s
         if late <= 0:
             return 0.0
-        mean = sum(pauses) / len(pauses)
-        spread = sqrt(sum((pause - mean) ** 2 for pause in pauses) / len(pauses))
+        mean = sum(intervals) / len(intervals)
+        spread = sqrt(sum((pause - mean) ** 2 for pause in intervals) / len(intervals))
         deviation = max(spread, settings.min_deviation_ms / 1000)
         return phi(late, mean, deviation)
 
