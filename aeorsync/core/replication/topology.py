@@ -45,7 +45,7 @@ def nodes_in_same_part(
                 neighbors[other].add(one)
     found, ahead = {node_id}, [node_id]
     while ahead:
-        fresh = neighbors[ahead.pop()] - found
-        found |= fresh
-        ahead += fresh
+        unvisited = neighbors[ahead.pop()] - found
+        found |= unvisited
+        ahead += unvisited
     return found
