@@ -73,9 +73,9 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
 def precompute_leaves(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
     """Precompute for `edit` the leaves that the items would form alone, by first key."""
     work = _EditState(lambda _: EMPTY_NODE)
-    cutter = _NodeSplitter(0, work)
+    splitter = _NodeSplitter(0, work)
     for key, value in sorted(items.items()):
-        cutter.add(key, value)  # the rest after the last cut is no leaf yet
+        splitter.add(key, value)  # the rest after the last cut is no leaf yet
     return {
         node.keys[0]: Leaf(
             list(zip(node.keys, node.values, strict=True)), node, work.bodies[name], name
@@ -214,26 +214,26 @@ def _edit_level(
     at = 0
     while at < len(pending):
         cursor = _Cursor(root, level, pending[at][0], work)
-        cutter = _NodeSplitter(level, work)
+        splitter = _NodeSplitter(level, work)
         while True:
             node = cursor.node
             work.dropped.add(cursor.name)
             if node.keys:
                 above.setdefault(node.keys[-1], None)
             stop = len(keys) if cursor.is_last else bisect_right(keys, node.keys[-1], at)
-            _merge_into(cutter, node, pending[at:stop], ahead)
+            _merge_into(splitter, node, pending[at:stop], ahead)
             at = stop
             # The new boundaries have rejoined an old one, so all nodes to the right are unchanged.
-            if cutter.is_empty or cursor.is_last:
+            if splitter.is_empty or cursor.is_last:
                 break
             cursor.advance()
-        cutter.flush()
-        above.update(cutter.cut)
+        splitter.flush()
+        above.update(splitter.cut)
     return dict(sorted(above.items()))
 
 
 def _merge_into(
-    cutter: "_NodeSplitter",
+    splitter: "_NodeSplitter",
     node: Node,
     edits: list[tuple[bytes, bytes | None]],
     ahead: Mapping[bytes, Leaf],
@@ -244,19 +244,19 @@ def _merge_into(
         key, value = edits[done]
         spot = bisect_left(keys, key, at)
         if spot > at:
-            cutter.extend(keys, values, at, spot)
+            splitter.extend(keys, values, at, spot)
         leaf = ahead.get(key)
-        if leaf is not None and cutter.is_empty:
+        if leaf is not None and splitter.is_empty:
             is_between = spot == len(keys) or leaf.node.keys[-1] < keys[spot]
             if is_between and edits[done : done + len(leaf.items)] == leaf.items:
-                cutter.take(leaf)
+                splitter.take(leaf)
                 at, done = spot, done + len(leaf.items)
                 continue
         done += 1
         at = spot + 1 if spot < len(keys) and keys[spot] == key else spot
         if value is not None:
-            cutter.add(key, value)
-    cutter.extend(keys, values, at, len(keys))
+            splitter.add(key, value)
+    splitter.extend(keys, values, at, len(keys))
 
 
 class _NodeSplitter:
@@ -351,11 +351,11 @@ def _build_upper_levels(top: int, items: dict[bytes, bytes | None], work: _EditS
     level = top
     while len(refs) > 1:
         level += 1
-        cutter = _NodeSplitter(level, work)
+        splitter = _NodeSplitter(level, work)
         for key, ref in refs.items():
-            cutter.add(key, ref)
-        cutter.flush()
-        refs = {key: ref for key, ref in cutter.cut.items() if ref is not None}
+            splitter.add(key, ref)
+        splitter.flush()
+        refs = {key: ref for key, ref in splitter.cut.items() if ref is not None}
     if not refs:
         return EMPTY
     return child_id(next(iter(refs.values())))
