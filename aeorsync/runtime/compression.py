@@ -95,8 +95,8 @@ def decompress(compressed: bytes | memoryview, size: int) -> bytes:
     Raises `CorruptError` if the frame is damaged or has a different size.
     """
     try:
-        stated = zstandard.frame_content_size(compressed)
-        if stated != size or stated > MAX_CHUNK:
+        declared = zstandard.frame_content_size(compressed)
+        if declared != size or declared > MAX_CHUNK:
             raise CorruptError("a chunk declares a wrong size")
         decompressor = _decompressors.lend()
         try:
@@ -128,8 +128,8 @@ def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
     delta that is unreadable or declares a different ``size`` raises `CorruptError`.
     """
     try:
-        stated = zstandard.frame_content_size(delta)
-        if stated != size or stated > MAX_CHUNK:
+        declared = zstandard.frame_content_size(delta)
+        if declared != size or declared > MAX_CHUNK:
             raise CorruptError("a delta declares a wrong size")
         dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
         unpacker = zstandard.ZstdDecompressor(dict_data=dictionary, max_window_size=1 << 21)
