@@ -55,7 +55,7 @@ def flow(sock: socket.socket) -> Flow:
         return Flow()
     try:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
-        repeats, unacked, silent_ms, taken, unsent = _INFO.unpack(info)
+        retransmits, unacked, silent_ms, acked_bytes, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
         return Flow()
-    return Flow(taken, unacked > 0, unacked > 0 and repeats >= _REPEATS, silent_ms / 1000, unsent)
+    return Flow(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _REPEATS, silent_ms / 1000, unsent)
