@@ -60,15 +60,15 @@ class Portal:
                 if self.is_elsewhere
                 else "a call cannot be made from inside another call"
             )
-        under_way = _PendingCall(work, self._running())
+        pending = _PendingCall(work, self._running())
         try:
             if calls is not None:
-                under_way.result.add_done_callback(lambda _: calls.put(None))
+                pending.result.add_done_callback(lambda _: calls.put(None))
                 for call in iter(calls.get, None):
                     call()
-            return under_way.result.result()
+            return pending.result.result()
         except BaseException:
-            under_way.cancel()
+            pending.cancel()
             raise
 
     def end(
