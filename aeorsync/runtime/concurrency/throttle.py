@@ -36,10 +36,10 @@ class Throttle:
         """
         self._bucket.take(size, _now())
         while (wait := self._bucket.wait_s(_now())) > 0:
-            nap = min(wait, _SLICE_S)
+            sleep_s = min(wait, _SLICE_S)
             if timer is not None and (when := timer.when()) is not None:
-                timer.reschedule(when + nap)
-            await asyncio.sleep(nap)
+                timer.reschedule(when + sleep_s)
+            await asyncio.sleep(sleep_s)
 
 
 def _now() -> float:
