@@ -85,16 +85,16 @@ _MAX_HEADER_CHARS: Final = 32_000
 """The maximum header length in characters. Parsing time is quadratic in the length."""
 
 
-def decode(data: bytes, stated: str | None = None) -> str | None:
+def decode(data: bytes, declared: str | None = None) -> str | None:
     """Decode bytes as text, or return None if they are binary.
 
-    ``data`` may end in the middle of a character. ``stated`` is the encoding that the file
+    ``data`` may end in the middle of a character. ``declared`` is the encoding that the file
     declares.
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return _read(data[len(mark) :], encoding)
-    known = _declared_codec(stated)
+    known = _declared_codec(declared)
     if known is not None and known.startswith("iso2022_"):
         return _read(data, known)
     sample = data[:_SAMPLE]
@@ -124,10 +124,10 @@ def _utf_16(sample: bytes) -> str | None:
     return "utf-16-be" if high > half // 2 and low <= half // 100 else None
 
 
-def _declared_codec(stated: str | None) -> str | None:
+def _declared_codec(declared: str | None) -> str | None:
     """Return the codec for a declared encoding, or None if it is not a text encoding."""
     try:
-        name = None if stated is None else codecs.lookup(stated).name
+        name = None if declared is None else codecs.lookup(declared).name
     except (LookupError, ValueError):
         return None
     return (
@@ -150,14 +150,14 @@ def _detect_code_page(data: bytes) -> str:
     return _DEFAULT_CODE_PAGE if is_western else found[0]
 
 
-def page_text(data: bytes, stated: str | None = None) -> str | None:
+def page_text(data: bytes, declared: str | None = None) -> str | None:
     """Return an HTML page's text without scripts and styles, or None if it is binary.
 
-    ``stated`` is an encoding declared outside the page, if any.
+    ``declared`` is an encoding declared outside the page, if any.
     """
-    if stated is None and (found := _CHARSET.search(data[:_HEAD])):
-        stated = found[1].decode("ascii", "replace")
-    source = decode(data, stated)
+    if declared is None and (found := _CHARSET.search(data[:_HEAD])):
+        declared = found[1].decode("ascii", "replace")
+    source = decode(data, declared)
     return None if source is None else "".join(_extract_html_text(source))
 
 
@@ -203,9 +203,9 @@ def _extract_mail_part_text(part: Message) -> str:
     content = part.get_payload(decode=True)
     if not isinstance(content, bytes):
         return ""
-    stated = part.get_content_charset()
+    declared = part.get_content_charset()
     is_page = part.get_content_subtype() == "html"
-    return (page_text(content, stated) if is_page else decode(content, stated)) or ""
+    return (page_text(content, declared) if is_page else decode(content, declared)) or ""
 
 
 def _mail_header_text(value: str) -> str:
@@ -214,5 +214,5 @@ def _mail_header_text(value: str) -> str:
         pieces = decode_header(value)
     except HeaderParseError:
         return str(value)
-    texts = (one if isinstance(one, str) else decode(one, stated) for one, stated in pieces)
+    texts = (one if isinstance(one, str) else decode(one, declared) for one, declared in pieces)
     return " ".join("".join(text or "" for text in texts).split())
