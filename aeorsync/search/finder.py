@@ -108,28 +108,28 @@ class SearchMatch(msgspec.Struct, frozen=True):
 class Finder:
     """Runs one query against an open index."""
 
-    def __init__(self, index: sqlite3.Connection, question: SearchQuery) -> None:
+    def __init__(self, index: sqlite3.Connection, query: SearchQuery) -> None:
         self._index = index
-        self._question = question
-        self._in_names = [word.in_names() for word in question.words]
-        self._in_texts = [word.in_texts() for word in question.words]
-        self._hints = _join_with_and(hints(question.folder, question.access))
+        self._question = query
+        self._in_names = [word.in_names() for word in query.words]
+        self._in_texts = [word.in_texts() for word in query.words]
+        self._hints = _join_with_and(hints(query.folder, query.access))
 
     def page(
-        self, place: SearchCursor, limit: int
+        self, cursor: SearchCursor, limit: int
     ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """Return a page of matches, best first within each round, and the next cursor."""
         found: list[SearchMatch] = []
-        while len(found) < limit and (place.names or place.texts):
-            names, after_names = self._round(self._names(place.names))
-            texts, after_texts = self._round(self._texts(place.texts))
+        while len(found) < limit and (cursor.names or cursor.texts):
+            names, after_names = self._round(self._names(cursor.names))
+            texts, after_texts = self._round(self._texts(cursor.texts))
             ranked = sorted([*names, *texts], key=lambda one: (-one.score, one.key))
-            part = ranked[place.seen : place.seen + limit - len(found)]
+            part = ranked[cursor.seen : cursor.seen + limit - len(found)]
             found += part
-            if place.seen + len(part) < len(ranked):
-                return found, SearchCursor(place.names, place.texts, place.seen + len(part))
-            place = SearchCursor(after_names, after_texts)
-        return found, place if place.names or place.texts else None
+            if cursor.seen + len(part) < len(ranked):
+                return found, SearchCursor(cursor.names, cursor.texts, cursor.seen + len(part))
+            cursor = SearchCursor(after_names, after_texts)
+        return found, cursor if cursor.names or cursor.texts else None
 
     def content(self, text: int) -> bytes:
         """Return the hash of the content that a text was read from."""
@@ -190,12 +190,12 @@ class Finder:
 
     def _is_content_candidate(self, key: bytes) -> bool:
         """Whether a file may be found by its text."""
-        question = self._question
-        if question.folder and not key.startswith(question.folder + b"\0"):
+        query = self._question
+        if query.folder and not key.startswith(query.folder + b"\0"):
             return False
-        if question.looks == "both" and self._name_score(key) is not None:
+        if query.looks == "both" and self._name_score(key) is not None:
             return False  # already returned as a name match
-        return question.allows(key, "content")
+        return query.allows(key, "content")
 
     def _text_matches(self, text: int) -> bool | None:
         """Whether a text contains all words, or None if it is too long to check directly."""
@@ -235,12 +235,12 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
     if ROOT not in bounds:
         within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
         yield _join_with_or(
-            [*within, *(way for path in bounds for way in _ancestor_expressions(path))]
+            [*within, *(expression for path in bounds for expression in _ancestor_expressions(path))]
         )
     for rules in access.layers:
-        looks = set(_rule_expressions(rules))
-        if "" not in looks and len(looks) <= _MAX_HINT_ALTERNATIVES:
-            yield _join_with_or(looks)
+        expressions = set(_rule_expressions(rules))
+        if "" not in expressions and len(expressions) <= _MAX_HINT_ALTERNATIVES:
+            yield _join_with_or(expressions)
 
 
 def _join_with_or(expressions: Iterable[str]) -> str:
@@ -259,9 +259,9 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
             )
 
 
-def _outline_expression(outline: bytes) -> str:
+def _outline_expression(template: bytes) -> str:
     """Return the expression for a glob template, or an empty string if it matches all."""
-    *above, name = outline.split(b"/")
+    *above, name = template.split(b"/")
     fixed = list(takewhile(_is_fixed, above))
     tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
     tokens += [under_token(one) for one in above[len(fixed) :] if _is_fixed(one)]
