@@ -184,11 +184,11 @@ class _CompoundFile:
         shift, first_entry, first_small, more = struct.unpack_from("<30xH16xI8xI4xI", data)
         self._size = 1 << min(max(shift, 9), 12)
         self._data = data[self._size :]
-        sectors, most = _numbers(data[76:512]), len(self._data) // self._size + 1
-        while more < _LAST and len(sectors) < most:
+        sectors, max_sectors = _numbers(data[76:512]), len(self._data) // self._size + 1
+        while more < _LAST and len(sectors) < max_sectors:
             *further, more = _numbers(self._sector(more)) or [_LAST]
             sectors += further
-        self._table = _numbers(b"".join(map(self._sector, sectors[:most])))
+        self._table = _numbers(b"".join(map(self._sector, sectors[:max_sectors])))
         self._small_table = _numbers(self._read_large_stream(first_small))
         entries = list(_ENTRY.iter_unpack(self._read_large_stream(first_entry)))
         *_, top, first, _ = entries[0]
