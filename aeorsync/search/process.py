@@ -39,10 +39,10 @@ def main() -> None:
     _limit_resources()
     path = Path(sys.argv[1])
     # Redirect stdout, so that output from libraries cannot corrupt the responses.
-    answers = os.fdopen(os.dup(1), "wb")
+    responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     try:
-        _serve(Index(path), sys.stdin.buffer, answers)
+        _serve(Index(path), sys.stdin.buffer, responses)
     except sqlite3.Error as error:
         if not is_broken(error):
             raise
@@ -59,12 +59,12 @@ def _limit_resources() -> None:
         os.nice(NICE)
 
 
-def _serve(index: Index, calls: IO[bytes], answers: IO[bytes]) -> None:
+def _serve(index: Index, calls: IO[bytes], responses: IO[bytes]) -> None:
     while head := calls.read(LENGTH):
         name, arguments, work_s = msgspec.msgpack.decode(calls.read(int.from_bytes(head)))
         signal.setitimer(signal.ITIMER_PROF, work_s)  # ends the process
-        answers.write(frame(_handle_request(index, name, arguments)))
-        answers.flush()
+        responses.write(frame(_handle_request(index, name, arguments)))
+        responses.flush()
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
