@@ -54,7 +54,7 @@ class Worker:
         self,
         name: str,
         *arguments: object,
-        patience_s: float = CALL_TIMEOUT_S,
+        timeout_s: float = CALL_TIMEOUT_S,
         work_s: float = WORK_S,
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
@@ -65,7 +65,7 @@ class Worker:
         with self._lock:
             process = self._running()
             try:
-                answer = _exchange(process, frame((name, arguments, work_s)), patience_s)
+                response = _exchange(process, frame((name, arguments, work_s)), timeout_s)
             except OSError as error:
                 if isinstance(error, ConnectionError):  # exiting: let it write its error
                     with suppress(subprocess.TimeoutExpired):
@@ -79,9 +79,9 @@ class Worker:
                     f"{error} ({stderr_output})" if stderr_output else str(error)
                 ) from error
             self._has_begun = True
-            result, refusal = msgspec.msgpack.decode(answer)
-            if refusal is not None:
-                raise UnavailableError(f"the search index cannot be written: {refusal}")
+            result, failure = msgspec.msgpack.decode(response)
+            if failure is not None:
+                raise UnavailableError(f"the search index cannot be written: {failure}")
             self._file = self._file or _file_identity(self.path)
             return result
 
@@ -155,7 +155,7 @@ def _file_identity(path: Path) -> tuple[int, int] | None:
     return found.st_dev, found.st_ino
 
 
-def _exchange(process: subprocess.Popen[bytes], message: bytes, patience_s: float) -> bytes:
+def _exchange(process: subprocess.Popen[bytes], message: bytes, timeout_s: float) -> bytes:
     """Send a request and return the response.
 
     Raises `OSError` if the process has exited or does not respond in time.
@@ -165,7 +165,7 @@ def _exchange(process: subprocess.Popen[bytes], message: bytes, patience_s: floa
     rest = memoryview(message)
     while rest:
         rest = rest[process.stdin.write(rest[:_PIECE]) or 0 :]
-    until = _clock.monotonic() + patience_s
+    until = _clock.monotonic() + timeout_s
     source = process.stdout.fileno()
     return _receive(source, int.from_bytes(_receive(source, LENGTH, until)), until)
 

@@ -47,7 +47,7 @@ def test_worker_recovers_after_a_crash_or_timeout(worker: Worker) -> None:
     assert worker.call("position") == b"here"
     os.kill(before := pid(worker), signal.SIGSTOP)
     with pytest.raises(LostWorkerError, match="too long"):
-        worker.call("counts", patience_s=0.05)
+        worker.call("counts", timeout_s=0.05)
     assert worker.call("position") == b"here"
     assert pid(worker) != before
 
