@@ -69,14 +69,14 @@ class Chunker:
         module, and the file must not be stored.
         """
         self._due += len(data)
-        for chunk in self._cut(data):
+        for chunk in self._split(data):
             self._due -= len(chunk)
             yield chunk
         if self._due != len(self._rest):
             message = "the chunks of a file do not add up to its bytes"
             raise RuntimeError(message)
 
-    def _cut(self, data: bytes) -> Iterator[memoryview]:
+    def _split(self, data: bytes) -> Iterator[memoryview]:
         new_data = memoryview(data)
         if before := len(self._rest):
             # Copies no more than the first chunk can hold.
