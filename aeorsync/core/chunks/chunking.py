@@ -81,7 +81,7 @@ class Chunker:
         if before := len(self._rest):
             # Copies no more than the first chunk can hold.
             joined = self._rest + new_data[: self._chunking.longest - before]
-            first = next(self._certain(joined), 0)
+            first = next(self._final_boundaries(joined), 0)
             if not first:
                 self._rest = joined
                 return
@@ -92,12 +92,12 @@ class Chunker:
                 # The chunker reads two bytes at a time, so it had not yet seen an odd last byte.
                 new_data = memoryview(self._rest[first:] + data)
         start = 0
-        for stop in self._certain(new_data):
+        for stop in self._final_boundaries(new_data):
             yield new_data[start:stop]
             start = stop
         self._rest = bytes(new_data[start:])
 
-    def _certain(self, data: Buffer) -> Iterator[int]:
+    def _final_boundaries(self, data: Buffer) -> Iterator[int]:
         """Yield chunk boundaries, except a boundary that more data could still move."""
         stop = 0
         for length in self._chunking.lengths(data):
