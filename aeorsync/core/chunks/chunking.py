@@ -58,7 +58,7 @@ class Chunker:
         self._chunking = chunking
         self._rest = b""
         # Bytes fed so far minus bytes of chunks yielded so far; checked against `_rest`.
-        self._due = 0
+        self._pending_bytes = 0
 
     def feed(self, data: bytes) -> Iterator[memoryview]:
         """Yield the chunks whose end is certain by now, as views of ``data`` or of copies.
@@ -68,11 +68,11 @@ class Chunker:
         Raises `RuntimeError` if the chunks do not add up to the data. This is a defect of this
         module, and the file must not be stored.
         """
-        self._due += len(data)
+        self._pending_bytes += len(data)
         for chunk in self._split(data):
-            self._due -= len(chunk)
+            self._pending_bytes -= len(chunk)
             yield chunk
-        if self._due != len(self._rest):
+        if self._pending_bytes != len(self._rest):
             message = "the chunks of a file do not add up to its bytes"
             raise RuntimeError(message)
 
@@ -107,5 +107,5 @@ class Chunker:
 
     def finish(self) -> bytes:
         """Return the last chunk; empty when the file was empty or ended on a cut."""
-        rest, self._rest, self._due = self._rest, b"", 0
+        rest, self._rest, self._pending_bytes = self._rest, b"", 0
         return rest
