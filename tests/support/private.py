@@ -74,7 +74,7 @@ class Diary:
     # What the operator can do. Tests name plain paths; he would choose among encrypted ones.
 
     def hidden(self, path: str) -> str:
-        return f"{self.store}/{self.key.hide(path)}"
+        return f"{self.store}/{self.key.encrypt_path(path)}"
 
     def chunks(self, path: str) -> list[bytes]:
         """The ids of the seal and the pieces of a file."""

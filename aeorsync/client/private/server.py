@@ -140,7 +140,7 @@ class PrivateServer:
 
     def encrypt_path(self, path: str) -> str:
         """Return the encrypted path on the node for a plaintext path in this folder."""
-        inner = self.key.hide(self._relative_path(path))
+        inner = self.key.encrypt_path(self._relative_path(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
         if len(hidden.encode()) > MAX_PATH:
             error = TooDeepError(f"its encrypted path is longer than {MAX_PATH} bytes")

@@ -77,7 +77,7 @@ class FolderKey(Chunking):
         self._boxes = {use: self._derive(use) for use in get_args(Use)}
         self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
         self._paths = self._derive("paths")
-        self._hide_folder = lru_cache(_FOLDERS)(self.hide)
+        self._hide_folder = lru_cache(_FOLDERS)(self.encrypt_path)
 
     def __repr__(self) -> str:
         return f"FolderKey({self.id})"
@@ -140,7 +140,7 @@ class FolderKey(Chunking):
 
     # Names
 
-    def hide(self, path: str) -> str:
+    def encrypt_path(self, path: str) -> str:
         """Encrypt a path to the form that the node stores."""
         if not path:
             return ""
@@ -153,7 +153,7 @@ class FolderKey(Chunking):
         return f"{above}/{text}" if above else text
 
     def show(self, hidden: str) -> str:
-        """Decrypt a path that `hide` encrypted, or raise `ForgedError`."""
+        """Decrypt a path that `encrypt_path` encrypted, or raise `ForgedError`."""
         above, names = "", []
         for text in (
             hidden.replace(f"{NAME_CONTINUATION}/", NAME_CONTINUATION).split("/") if hidden else ()
@@ -167,7 +167,7 @@ class FolderKey(Chunking):
             above = f"{above}/{part}" if above else part
         path = "/".join(names)
         # Base64 has several encodings of the same bytes, and each would be a separate entry.
-        if not all(map(_is_name, names)) or self.hide(path) != hidden:
+        if not all(map(_is_name, names)) or self.encrypt_path(path) != hidden:
             raise ForgedError("its name is not one that aeorsync generates")
         return path
 

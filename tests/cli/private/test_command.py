@@ -118,7 +118,7 @@ def test_decrypting_replaces_nothing_and_follows_no_symlink(run, here, copy):
 
 def test_decrypt_skips_files_that_were_tampered_with(run, diary, here, copy):
     def file(path):
-        return copy / diary.inner.store.key.hide(path)
+        return copy / diary.inner.store.key.encrypt_path(path)
 
     long = file("SECRET dir/SECRET long")
     long.write_bytes(long.read_bytes()[:-1])

@@ -24,15 +24,15 @@ HISTORIES = st.dictionaries(st.integers(0, 2**63 - 1), st.integers(1, 2**62), ma
 @settings(max_examples=25)
 @given(st.lists(NAMES | st.integers(150, 255).map(lambda n: "n" * n), min_size=1, max_size=4))
 def test_encrypted_path_is_valid_on_a_node_and_round_trips(names):
-    hidden = KEY.hide("/".join(names))
+    hidden = KEY.encrypt_path("/".join(names))
     assert paths.parse(hidden) == f"/{hidden}"
     assert KEY.show(hidden) == "/".join(names)
 
 
 def test_moved_respelled_foreign_or_unsafe_encrypted_names_are_rejected():
-    moved = f"{KEY.hide('b')}/{KEY.hide('a/x').split('/')[1]}"
-    respelled = KEY.hide("x")[:-1] + chr(ord(KEY.hide("x")[-1]) + 1)
-    for hidden in (moved, respelled, OTHER.hide("x"), KEY.hide(".."), "plain.txt", "é", "a+"):
+    moved = f"{KEY.encrypt_path('b')}/{KEY.encrypt_path('a/x').split('/')[1]}"
+    respelled = KEY.encrypt_path("x")[:-1] + chr(ord(KEY.encrypt_path("x")[-1]) + 1)
+    for hidden in (moved, respelled, OTHER.encrypt_path("x"), KEY.encrypt_path(".."), "plain.txt", "é", "a+"):
         with pytest.raises(ForgedError):
             KEY.show(hidden)
 

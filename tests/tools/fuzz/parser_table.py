@@ -1684,7 +1684,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "encrypted path",
         lambda data: FOLDER_KEY.show(data.decode(errors="replace")),
-        lines(FOLDER_KEY.hide("a/b"), FOLDER_KEY.hide("n" * 255)),
+        lines(FOLDER_KEY.encrypt_path("a/b"), FOLDER_KEY.encrypt_path("n" * 255)),
         ("core.private.keys:FolderKey.show",),
     ),
     Parser(
