@@ -127,7 +127,7 @@ class _Decryptor:
                     and name.endswith(NAME_CONTINUATION)
                     and not above.endswith(f"{NAME_CONTINUATION}/")
                 ):
-                    path = self._key.show(hidden)
+                    path = self._key.decrypt_path(hidden)
                     self._entry(source, name, path, is_folder=is_folder)
                 if is_folder:
                     with _open_folder(name, source) as inner:

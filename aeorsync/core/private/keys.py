@@ -152,7 +152,7 @@ class FolderKey(Chunking):
             text = f"{text[: MAX_NAME - 1]}{NAME_CONTINUATION}/{text[MAX_NAME - 1 :]}"
         return f"{above}/{text}" if above else text
 
-    def show(self, hidden: str) -> str:
+    def decrypt_path(self, hidden: str) -> str:
         """Decrypt a path that `encrypt_path` encrypted, or raise `ForgedError`."""
         above, names = "", []
         for text in (

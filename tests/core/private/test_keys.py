@@ -26,7 +26,7 @@ HISTORIES = st.dictionaries(st.integers(0, 2**63 - 1), st.integers(1, 2**62), ma
 def test_encrypted_path_is_valid_on_a_node_and_round_trips(names):
     hidden = KEY.encrypt_path("/".join(names))
     assert paths.parse(hidden) == f"/{hidden}"
-    assert KEY.show(hidden) == "/".join(names)
+    assert KEY.decrypt_path(hidden) == "/".join(names)
 
 
 def test_moved_respelled_foreign_or_unsafe_encrypted_names_are_rejected():
@@ -34,7 +34,7 @@ def test_moved_respelled_foreign_or_unsafe_encrypted_names_are_rejected():
     respelled = KEY.encrypt_path("x")[:-1] + chr(ord(KEY.encrypt_path("x")[-1]) + 1)
     for hidden in (moved, respelled, OTHER.encrypt_path("x"), KEY.encrypt_path(".."), "plain.txt", "é", "a+"):
         with pytest.raises(ForgedError):
-            KEY.show(hidden)
+            KEY.decrypt_path(hidden)
 
 
 @settings(max_examples=25)

@@ -1683,7 +1683,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "encrypted path",
-        lambda data: FOLDER_KEY.show(data.decode(errors="replace")),
+        lambda data: FOLDER_KEY.decrypt_path(data.decode(errors="replace")),
         lines(FOLDER_KEY.encrypt_path("a/b"), FOLDER_KEY.encrypt_path("n" * 255)),
         ("core.private.keys:FolderKey.show",),
     ),
