@@ -77,7 +77,7 @@ class FolderKey(Chunking):
         self._boxes = {use: self._derive(use) for use in get_args(Use)}
         self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
         self._paths = self._derive("paths")
-        self._hide_folder = lru_cache(_FOLDERS)(self.encrypt_path)
+        self._encrypt_folder_path = lru_cache(_FOLDERS)(self.encrypt_path)
 
     def __repr__(self) -> str:
         return f"FolderKey({self.id})"
@@ -145,7 +145,7 @@ class FolderKey(Chunking):
         if not path:
             return ""
         folder, _, name = path.rpartition("/")
-        above, raw = self._hide_folder(folder), name.encode()
+        above, raw = self._encrypt_folder_path(folder), name.encode()
         box = self._siv.encrypt(raw + bytes(-len(raw) % 16), [above.encode()])
         text = base64.urlsafe_b64encode(box).decode().rstrip("=")
         if len(text) > MAX_NAME:
