@@ -12,4 +12,4 @@ def quick_stretch(monkeypatch: pytest.MonkeyPatch) -> None:
         both = blake3(kdf.salt + passphrase.encode()).digest(64)
         return PassphraseKeys(both[:32], both[32:])
 
-    monkeypatch.setattr(Kdf, "stretch", stretch)
+    monkeypatch.setattr(Kdf, "derive_keys", stretch)

@@ -141,7 +141,7 @@ def open_with_passphrase(
     """Derive keys from a passphrase and try them on the slots. See `unlock`. Blocking."""
     try:
         # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
-        return open_slots(root, kdf, slots, kdf.stretch(passphrase))
+        return open_slots(root, kdf, slots, kdf.derive_keys(passphrase))
     except PassphraseError as error:
         if _is_utf8(passphrase):
             raise
@@ -282,7 +282,7 @@ async def _slot_file(
 ) -> dict[str, tuple[bytes, str]]:
     if not _is_utf8(passphrase):  # it would not work on other machines
         raise BadRequestError(NOT_UTF8_MESSAGE)
-    stretched = await bridge.run(kdf.stretch, passphrase)
+    stretched = await bridge.run(kdf.derive_keys, passphrase)
     slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
     path = f"{store_path(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}

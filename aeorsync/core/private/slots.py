@@ -65,7 +65,7 @@ class Kdf(msgspec.Struct, frozen=True):
             )
         return kdf
 
-    def stretch(self, passphrase: str) -> "PassphraseKeys":
+    def derive_keys(self, passphrase: str) -> "PassphraseKeys":
         """Derive the keys of a passphrase. This takes about a second and `memory` bytes."""
         if _GENERATED.fullmatch(passphrase.strip()):  # copied from paper, in any case
             passphrase = _hyphenate_groups(re.sub(r"[-\s]", "", passphrase).lower())
