@@ -229,9 +229,9 @@ def _iter_listing_steps(
     view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
     scanned, kept_back = 0, False
-    for phase in (Phase.LIVE, Phase.GRAVES):
+    for phase in (Phase.LIVE, Phase.TOMBSTONES):
         if phase < cursor.phase or (
-            phase is Phase.GRAVES and not reader_filter.includes_tombstones
+            phase is Phase.TOMBSTONES and not reader_filter.includes_tombstones
         ):
             continue
         if phase != cursor.phase:

@@ -45,7 +45,7 @@ class Phase(IntEnum):
 
     FEED = 0
     LIVE = 1
-    GRAVES = 2
+    TOMBSTONES = 2
 
 
 _U64 = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
