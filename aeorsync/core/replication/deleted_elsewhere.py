@@ -27,7 +27,7 @@ from aeorsync.core.versions import Entry
 class FileOutcome(Enum):
     """The outcome for a file that another node does not have."""
 
-    STAYS = "stays"
+    KEPT = "stays"
     DELETED = "deleted"
     ASKED = "a user decides"
 
@@ -41,7 +41,7 @@ def decide_outcome(
     ``apart`` is true if the two nodes were in different clusters until now.
     """
     if deletion is None:
-        return FileOutcome.ASKED if knows_all_versions(known, file) else FileOutcome.STAYS
+        return FileOutcome.ASKED if knows_all_versions(known, file) else FileOutcome.KEPT
     if visible_versions(join(file, deletion)).is_live:
-        return FileOutcome.STAYS
+        return FileOutcome.KEPT
     return FileOutcome.ASKED if apart else FileOutcome.DELETED

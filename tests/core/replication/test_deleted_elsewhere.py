@@ -25,7 +25,7 @@ def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
 @pytest.mark.parametrize("apart", [False, True])
 def test_later_edit_is_kept_and_forgotten_deletion_needs_a_user_decision(*, apart: bool) -> None:
     assert (
-        decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+        decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.KEPT
     )
     assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.ASKED
-    assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+    assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.KEPT
