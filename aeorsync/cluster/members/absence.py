@@ -523,13 +523,13 @@ def _add(  # arguments are bound with `partial`
     for key, here, there in differences:
         if here is not None and there is None:
             entry = decode_entry(here)
-            if judge(entry, None, known) is FileOutcome.ASKED:
+            if judge(entry, None, known) is FileOutcome.USER_DECIDES:
                 found.entries[key] = _dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
             if (
                 tombstone is not None
-                and judge(decode_entry(there), tombstone, ours) is FileOutcome.ASKED
+                and judge(decode_entry(there), tombstone, ours) is FileOutcome.USER_DECIDES
             ):
                 found.obsolete_tombstones.append((key, tombstone))
 
@@ -549,7 +549,7 @@ def _add_deleted(
         deletion, entry = decode_entry(there), view.entry(key)
         if entry is None or not visible_versions(entry).is_live:
             continue
-        if judge(entry, deletion, known) is FileOutcome.ASKED:
+        if judge(entry, deletion, known) is FileOutcome.USER_DECIDES:
             found.entries[key] = _dots(entry)
             found.deletions[key] = deletion.context
 

@@ -29,7 +29,7 @@ class FileOutcome(Enum):
 
     KEPT = "stays"
     DELETED = "deleted"
-    ASKED = "a user decides"
+    USER_DECIDES = "a user decides"
 
 
 def decide_outcome(
@@ -41,7 +41,7 @@ def decide_outcome(
     ``apart`` is true if the two nodes were in different clusters until now.
     """
     if deletion is None:
-        return FileOutcome.ASKED if knows_all_versions(known, file) else FileOutcome.KEPT
+        return FileOutcome.USER_DECIDES if knows_all_versions(known, file) else FileOutcome.KEPT
     if visible_versions(join(file, deletion)).is_live:
         return FileOutcome.KEPT
-    return FileOutcome.ASKED if apart else FileOutcome.DELETED
+    return FileOutcome.USER_DECIDES if apart else FileOutcome.DELETED

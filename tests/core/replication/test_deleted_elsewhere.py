@@ -14,7 +14,7 @@ DELETION = Entry((version(2, 1, deleted=True, base=b"x", vector=FILE.context, wa
 
 
 @pytest.mark.parametrize(
-    ("apart", "fate"), [(False, FileOutcome.DELETED), (True, FileOutcome.ASKED)]
+    ("apart", "fate"), [(False, FileOutcome.DELETED), (True, FileOutcome.USER_DECIDES)]
 )
 def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
     *, apart: bool, fate: FileOutcome
@@ -27,5 +27,5 @@ def test_later_edit_is_kept_and_forgotten_deletion_needs_a_user_decision(*, apar
     assert (
         decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.KEPT
     )
-    assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.ASKED
+    assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.USER_DECIDES
     assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.KEPT
