@@ -230,7 +230,7 @@ class PeerPresence:
     @property
     def silence_s(self) -> float | None:
         """Seconds since the last heartbeat; None if none was ever received."""
-        heard = self._detector.heard_at
+        heard = self._detector.last_heartbeat_at
         return None if heard is None else max(0.0, self._now() - heard)
 
     def record_heartbeat(self, due_s: float) -> None:

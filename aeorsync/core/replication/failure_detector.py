@@ -59,7 +59,7 @@ class FailureDetector:
         # The node's availability. It is suspected until the first heartbeat.
         self.presence = Presence.SUSPECTED
         self.phi = 0.0  # phi at the last call of `evaluate`
-        self.heard_at: float | None = None  # time of the last heartbeat, if any
+        self.last_heartbeat_at: float | None = None  # time of the last heartbeat, if any
         self._settings = settings
         self._pauses: deque[float] = deque(maxlen=settings.samples)
         self._due_s = 0.0
@@ -79,7 +79,7 @@ class FailureDetector:
             # due sooner.
             self._pauses.append(min(max(now - self._heard, due_s), self._limit_s))
         self._heard, self._due_s = now, due_s
-        self.heard_at = now
+        self.last_heartbeat_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
 
     def record_disconnect(self, now: float) -> None:
