@@ -77,7 +77,7 @@ class FailureDetector:
         else:
             # Heartbeats that carry changes arrive early, but that does not make later heartbeats
             # due sooner.
-            self._pauses.append(min(max(now - self._heard, due_s), self._limit_s))
+            self._pauses.append(min(max(now - self._heard, due_s), self._max_silence_s))
         self._heard, self._due_s = now, due_s
         self.last_heartbeat_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
@@ -99,14 +99,14 @@ class FailureDetector:
         settings, silence = self._settings, now - self._heard
         self.phi = self._phi(silence)
         if self.presence is Presence.ACTIVE:
-            if self.phi >= settings.phi_threshold or silence >= self._limit_s:
+            if self.phi >= settings.phi_threshold or silence >= self._max_silence_s:
                 self.presence, self._suspected = Presence.SUSPECTED, now
         elif now - self._suspected >= settings.confirmation_s:
             self.presence = Presence.FAILED
         return self.presence
 
     @property
-    def _limit_s(self) -> float:
+    def _max_silence_s(self) -> float:
         """The longest silence of an active node."""
         heartbeat_s = self._settings.heartbeat_s
         limit_s = max(self._settings.suspicion_s, (TOLERATED_MISSES + 1) * heartbeat_s)
@@ -115,7 +115,7 @@ class FailureDetector:
     def _phi(self, silence: float) -> float:
         intervals, settings = self._pauses, self._settings
         if len(intervals) < min(_MIN_SAMPLES, settings.samples):
-            return min(MAX_PHI, settings.phi_threshold * silence / self._limit_s)
+            return min(MAX_PHI, settings.phi_threshold * silence / self._max_silence_s)
         late = silence - TOLERATED_MISSES * self._due_s
         if late <= 0:
             return 0.0
