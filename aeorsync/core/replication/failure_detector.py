@@ -61,7 +61,7 @@ class FailureDetector:
         self.phi = 0.0  # phi at the last call of `evaluate`
         self.last_heartbeat_at: float | None = None  # time of the last heartbeat, if any
         self._settings = settings
-        self._pauses: deque[float] = deque(maxlen=settings.samples)
+        self._intervals: deque[float] = deque(maxlen=settings.samples)
         self._due_s = 0.0
         self._heard = self._lost = self._suspected = now
 
@@ -73,11 +73,11 @@ class FailureDetector:
         if now <= max(self._heard, self._lost):
             return
         if due_s != self._due_s:
-            self._pauses.clear()
+            self._intervals.clear()
         else:
             # Heartbeats that carry changes arrive early, but that does not make later heartbeats
             # due sooner.
-            self._pauses.append(min(max(now - self._heard, due_s), self._max_silence_s))
+            self._intervals.append(min(max(now - self._heard, due_s), self._max_silence_s))
         self._heard, self._due_s = now, due_s
         self.last_heartbeat_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
@@ -87,7 +87,7 @@ class FailureDetector:
         if self.presence is Presence.ACTIVE:
             self._heard = now
         self._lost, self._due_s = now, 0.0
-        self._pauses.clear()
+        self._intervals.clear()
 
     def discount_pause(self, missed_s: float, now: float) -> None:
         """Ignore the last ``missed_s`` seconds, during which this node was not listening."""
@@ -113,7 +113,7 @@ class FailureDetector:
         return limit_s + max(0.0, self._due_s - heartbeat_s)
 
     def _phi(self, silence: float) -> float:
-        intervals, settings = self._pauses, self._settings
+        intervals, settings = self._intervals, self._settings
         if len(intervals) < min(_MIN_SAMPLES, settings.samples):
             return min(MAX_PHI, settings.phi_threshold * silence / self._max_silence_s)
         late = silence - TOLERATED_MISSES * self._due_s
