@@ -63,40 +63,40 @@ class FailureDetector:
         self._settings = settings
         self._intervals: deque[float] = deque(maxlen=settings.samples)
         self._due_s = 0.0
-        self._heard = self._lost = self._suspected = now
+        self._silent_since = self._lost = self._suspected = now
 
     def record_heartbeat(self, now: float, due_s: float) -> None:
         """Record a heartbeat. The next one is due in ``due_s`` seconds.
 
         A heartbeat that is not newer than the last recorded event is ignored.
         """
-        if now <= max(self._heard, self._lost):
+        if now <= max(self._silent_since, self._lost):
             return
         if due_s != self._due_s:
             self._intervals.clear()
         else:
             # Heartbeats that carry changes arrive early, but that does not make later heartbeats
             # due sooner.
-            self._intervals.append(min(max(now - self._heard, due_s), self._max_silence_s))
-        self._heard, self._due_s = now, due_s
+            self._intervals.append(min(max(now - self._silent_since, due_s), self._max_silence_s))
+        self._silent_since, self._due_s = now, due_s
         self.last_heartbeat_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
 
     def record_disconnect(self, now: float) -> None:
         """Record that the connection that carried the heartbeats was lost."""
         if self.presence is Presence.ACTIVE:
-            self._heard = now
+            self._silent_since = now
         self._lost, self._due_s = now, 0.0
         self._intervals.clear()
 
     def discount_pause(self, missed_s: float, now: float) -> None:
         """Ignore the last ``missed_s`` seconds, during which this node was not listening."""
-        self._heard = min(now, self._heard + missed_s)
+        self._silent_since = min(now, self._silent_since + missed_s)
         self._suspected = min(now, self._suspected + missed_s)
 
     def evaluate(self, now: float) -> Presence:
         """Update and return the node's availability as of ``now``."""
-        settings, silence = self._settings, now - self._heard
+        settings, silence = self._settings, now - self._silent_since
         self.phi = self._phi(silence)
         if self.presence is Presence.ACTIVE:
             if self.phi >= settings.phi_threshold or silence >= self._max_silence_s:
