@@ -99,18 +99,18 @@ class ClockSample:
 
     sent: float  # our clock when the request left
     received: float  # the peer's clock when the request arrived
-    answered: float  # the peer's clock when the response left
+    responded: float  # the peer's clock when the response left
     returned: float  # our clock when the response arrived
 
     @property
     def round_trip_ms(self) -> float:
         """The network round-trip time, excluding the peer's processing time."""
-        return max(0.0, (self.returned - self.sent) - (self.answered - self.received))
+        return max(0.0, (self.returned - self.sent) - (self.responded - self.received))
 
     @property
     def offset_ms(self) -> float:
         """Lead of the peer's clock over ours, with an error of at most half the round trip."""
-        return ((self.received - self.sent) + (self.answered - self.returned)) / 2
+        return ((self.received - self.sent) + (self.responded - self.returned)) / 2
 
 
 @dataclass(frozen=True, slots=True)
