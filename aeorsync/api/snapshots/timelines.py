@@ -81,9 +81,9 @@ def _entry(call: Call, group: Group, *, is_oldest: bool) -> TimelineEntry:
     harmed = (one for one in changes if one.harm) if group.damage else iter(changes)
     keys = dict.fromkeys(one.key for one in islice(harmed, _EXAMPLES * _EXAMPLES))
     return TimelineEntry(
-        began_at=group.began,
+        began_at=group.start_ms,
         ended_at=changes[-1].when,
-        restore_at=None if is_oldest and actions == {"added"} else group.began - 1,
+        restore_at=None if is_oldest and actions == {"added"} else group.start_ms - 1,
         authors=[author for author in authors if author is not None],
         added=count("added"),
         changed=count("changed"),

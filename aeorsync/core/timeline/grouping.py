@@ -56,7 +56,7 @@ class Group:
     has_known_start: bool = False  # whether earlier changes cannot belong to it, however near
 
     @property
-    def began(self) -> int:
+    def start_ms(self) -> int:
         """The time of its first change."""
         return self.steps[0].when
 

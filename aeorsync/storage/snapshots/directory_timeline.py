@@ -78,9 +78,9 @@ def timeline_page(
 
 def _complete_groups(groups: list[Group], horizon: int) -> list[Group]:
     """Return the newest groups to which no change up to the horizon can belong."""
-    after = list(takewhile(lambda one: one.began > horizon, groups))
+    after = list(takewhile(lambda one: one.start_ms > horizon, groups))
     while horizon and after and not after[-1].has_known_start:
-        if after[-1].began - horizon > PAUSE_MS:
+        if after[-1].start_ms - horizon > PAUSE_MS:
             break
         after.pop()
     return after

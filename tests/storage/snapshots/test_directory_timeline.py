@@ -61,7 +61,7 @@ def pages(node, path="/d", access=EVERYTHING, limit=20) -> list[list[Group]]:
             found.append(page.groups)
             if not page.has_more:
                 return found
-            before = page.groups[-1].began
+            before = page.groups[-1].start_ms
 
 
 def groups(node, *arguments, **named) -> list[Group]:
@@ -79,7 +79,7 @@ def undo_damage(node: Repository, clock: FakeClock) -> dict[str, bytes]:
     """Restore to just before the only marked entry, and return the files."""
     [burst] = [one for one in groups(node) if one.damage]
     clock.now += 1000
-    go_back(node, burst.began - 1, "/d")
+    go_back(node, burst.start_ms - 1, "/d")
     return files(node)
 
 
@@ -180,7 +180,7 @@ def test_an_old_backup_counts_from_its_arrival_and_not_from_its_dates(node, cloc
     copied = clock.now
     ada.write(NAMES, "old", mtime=10**18)
     assert summary(node)[0] == ("backdated", {"changed": 12})
-    assert copied <= groups(node)[0].began <= clock.now
+    assert copied <= groups(node)[0].start_ms <= clock.now
     assert undo_damage(node, clock) == good
 
 
@@ -235,7 +235,7 @@ def test_each_author_has_an_entry_and_a_peer_shows_the_same_times(node, clock, a
     peer = memory_repository(8, clock)
     pull(peer, node)
     seen = [
-        [(one.began, one.damage, {c.author for c in one.changes}) for one in groups(where)]
+        [(one.start_ms, one.damage, {c.author for c in one.changes}) for one in groups(where)]
         for where in (node, peer)
     ]
     peer.close()
@@ -252,23 +252,23 @@ def test_damage_keeps_its_time_when_its_versions_were_thinned_out(node, clock, a
         ada.write(NAMES, text)
     clock.now += 9 * DAY_MS
     assert thin(node) == 12
-    assert [(one.began - attacked) // 1000 for one in groups(node)[:3]] == [7200, 3600, 0]
+    assert [(one.start_ms - attacked) // 1000 for one in groups(node)[:3]] == [7200, 3600, 0]
 
 
 @pytest.mark.usefixtures("ada")
 def test_hidden_and_purged_files_leave_no_trace(node, clock) -> None:
     visible = Access.from_rule_lists([[("/d/secret/**", "--------"), ("**", "-r--l---")]])
-    expected = [(one.began, one.changes) for one in groups(node)]
+    expected = [(one.start_ms, one.changes) for one in groups(node)]
     bob = Writer(node, clock, BOB)
     for text in ("first", "second"):
         bob.write([f"/d/secret/{n}" for n in range(20)], text)
         clock.now += 1000
     assert len(groups(node)) == 3
-    assert [(one.began, one.changes) for one in groups(node, access=visible)] == expected
+    assert [(one.start_ms, one.changes) for one in groups(node, access=visible)] == expected
     with node.view() as view:
         assert timeline_page(view, parse("/d/secret/0"), visible, 20) is None
     purge(node, "/d/secret")
-    assert [(one.began, one.changes) for one in groups(node)] == expected
+    assert [(one.start_ms, one.changes) for one in groups(node)] == expected
 
 
 def rewrite_all(node: Repository, count: int, text: str) -> None:
@@ -299,7 +299,7 @@ def test_the_first_page_reads_few_past_versions_after_a_change_to_all_files(
     monkeypatch.setattr(PastReader, "read", lambda *it: read.append(it) or read_past(*it))
     with node.view() as view:
         [newest] = timeline_page(view, parse("/d"), EVERYTHING, 20).groups
-    assert clock.now - newest.began < 100
+    assert clock.now - newest.start_ms < 100
     assert len(newest.changes) == 200
     assert len(read) < 10
     assert summary(node) == [("overwritten", {"changed": 200})] * 9 + [(None, {"added": 200})]
@@ -330,7 +330,7 @@ def test_short_pages_list_the_same_entries_as_one_long_page(node, clock, ada, re
             ada.pause_ms = 15_000
             ATTACKS[day // 4 + 1](ada)
             clock.now += HOUR_MS
-            go_back(node, groups(node)[0].began - 1, "/d")
+            go_back(node, groups(node)[0].start_ms - 1, "/d")
     whole = summary(node, limit=100)
     assert len(whole) == 19
     assert summary(node, limit=1) == whole
