@@ -178,9 +178,9 @@ class _Repair:
         return self.max_differences is not None and self.report.compared > self.max_differences
 
     def _next_node_ids(self) -> list[bytes]:
-        names = self.live_descent.wanted(NODES_PER_REQUEST)
+        names = self.live_descent.needed_node_ids(NODES_PER_REQUEST)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
-        return list(dict.fromkeys([*names, *self.graves.wanted(NODES_PER_REQUEST - len(names))]))
+        return list(dict.fromkeys([*names, *self.graves.needed_node_ids(NODES_PER_REQUEST - len(names))]))
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
         response = await self.context.remote.fetch_tree_nodes(names)

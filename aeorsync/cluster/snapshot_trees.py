@@ -119,7 +119,7 @@ class SnapshotTreeFetcher:
 
     async def _fetch_whole_tree(self, root: bytes) -> None:
         descent = Descent(root)
-        while names := descent.wanted(NODES_PER_STEP):
+        while names := descent.needed_node_ids(NODES_PER_STEP):
             began = asyncio.get_running_loop().time()
             await self._fetch_nodes(descent, names)
             contents = await bridge.run(self._descend_local_nodes, descent, names)

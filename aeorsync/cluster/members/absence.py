@@ -586,7 +586,7 @@ async def _diff_tree_with_peer(
 
 
 async def _nodes(remote: PeerClient, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
-    while names := descent.wanted(_NODES):
+    while names := descent.needed_node_ids(_NODES):
         response = await remote.fetch_tree_nodes(names)
         if response.missing:
             raise _TreeChangedError

@@ -130,7 +130,7 @@ class Descent:
             return ours.local_only_differences(b"", None)
         return iter(())
 
-    def wanted(self, limit: int) -> list[bytes]:
+    def needed_node_ids(self, limit: int) -> list[bytes]:
         """Return the ids of the nodes to request now, at most ``limit``, lowest level first."""
         by_level = (name for level in sorted(self._wanted) for name in self._wanted[level])
         return list(islice(by_level, limit))

@@ -21,7 +21,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     shelf, exchanges = Shelf(), []
     tree, descent = LocalTree(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
     found = list(descent.begin(tree))
-    while names := descent.wanted(limit):
+    while names := descent.needed_node_ids(limit):
         exchanges.append(names)
         for name in names:
             assert descent.wants(name)
@@ -83,10 +83,10 @@ def test_request_limit_bounds_memory_use() -> None:
     tree = LocalTree(EMPTY, shelf.read)
     descent = Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.begin(tree))
-    while names := descent.wanted(4):
+    while names := descent.needed_node_ids(4):
         for name in names:
             list(descent.take(name, shelf.nodes[name], tree))
-        assert len(descent.wanted(100_000)) < 4 * MAX_ITEMS
+        assert len(descent.needed_node_ids(100_000)) < 4 * MAX_ITEMS
 
 
 def test_missing_node_skips_only_its_subtree() -> None:
@@ -97,9 +97,9 @@ def test_missing_node_skips_only_its_subtree() -> None:
         *descent.take(theirs, shelf.nodes[theirs], tree),
     ]
     lost = children(TreePosition(theirs), shelf.read(theirs))[0]
-    assert descent.wanted(10)[0] == lost.name
+    assert descent.needed_node_ids(10)[0] == lost.name
     descent.forget(lost.name)
-    while names := descent.wanted(10):
+    while names := descent.needed_node_ids(10):
         for name in names:
             found += descent.take(name, shelf.nodes[name], tree)
     assert len(found) == 2_000 - lost.count
