@@ -208,10 +208,10 @@ class _Repair:
         found: list[KeyedEntry] = []
         with self.context.repository.view() as view:
             for descent, tree in self._descents_with_trees(view):
-                for name in filter(descent.wants, response.missing):
+                for name in filter(descent.needs_node, response.missing):
                     descent.forget(name)
                 for name, body in response.bodies.items():
-                    if descent.wants(name):
+                    if descent.needs_node(name):
                         try:
                             found += self._filter_differences(descent.take(name, body, tree))
                         except BadRequestError as error:

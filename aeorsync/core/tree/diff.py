@@ -135,7 +135,7 @@ class Descent:
         by_level = (name for level in sorted(self._wanted) for name in self._wanted[level])
         return list(islice(by_level, limit))
 
-    def wants(self, name: bytes) -> bool:
+    def needs_node(self, name: bytes) -> bool:
         """Whether this node is needed and has not been received yet."""
         return name in self._level_of
 

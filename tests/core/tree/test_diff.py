@@ -24,7 +24,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     while names := descent.needed_node_ids(limit):
         exchanges.append(names)
         for name in names:
-            assert descent.wants(name)
+            assert descent.needs_node(name)
             found += descent.take(name, shelf.nodes[name], tree)
     assert sorted(found) == differences(ours, theirs)
     return exchanges
