@@ -213,7 +213,7 @@ class _Repair:
                 for name, body in response.bodies.items():
                     if descent.needs_node(name):
                         try:
-                            found += self._filter_differences(descent.take(name, body, tree))
+                            found += self._filter_differences(descent.compare_node(name, body, tree))
                         except BadRequestError as error:
                             text = f"{self.context.link.address} sent invalid tree data: "
                             raise BadRequestError(text + error.message) from error

@@ -180,7 +180,7 @@ class SnapshotTreeFetcher:
             if not bodies:
                 raise CorruptError(f"tree node {names[0].hex()} is damaged on this node")
             for name, body in bodies.items():
-                for key, _, data in descent.take(name, body, ours):
+                for key, _, data in descent.compare_node(name, body, ours):
                     if data is not None:
                         # Checked here, since later readers of the tree trust its paths.
                         if parse_key(key, allow_system=True) == ROOT:

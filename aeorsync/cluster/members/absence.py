@@ -578,7 +578,7 @@ async def _diff_tree_with_peer(
             if not bodies:
                 take(view, descent.begin(ours))
             for name, body in bodies.items():
-                take(view, descent.take(name, body, ours))
+                take(view, descent.compare_node(name, body, ours))
 
     await bridge.run(compare, {})
     async for bodies in _nodes(remote, descent):

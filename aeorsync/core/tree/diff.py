@@ -147,7 +147,7 @@ class Descent:
         """Check a needed node against its name, its position and the rules of the tree."""
         check_node(body, self._wanted[self._level_of[name]][name])
 
-    def take(self, name: bytes, body: bytes, ours: LocalTree) -> Iterator[Difference]:
+    def compare_node(self, name: bytes, body: bytes, ours: LocalTree) -> Iterator[Difference]:
         """Check a needed node, and compare it with our tree.
 
         Returns the differences that this node reveals, ascending. Read them before the next step.

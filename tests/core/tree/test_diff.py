@@ -25,7 +25,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
         exchanges.append(names)
         for name in names:
             assert descent.needs_node(name)
-            found += descent.take(name, shelf.nodes[name], tree)
+            found += descent.compare_node(name, shelf.nodes[name], tree)
     assert sorted(found) == differences(ours, theirs)
     return exchanges
 
@@ -85,7 +85,7 @@ def test_request_limit_bounds_memory_use() -> None:
     list(descent.begin(tree))
     while names := descent.needed_node_ids(4):
         for name in names:
-            list(descent.take(name, shelf.nodes[name], tree))
+            list(descent.compare_node(name, shelf.nodes[name], tree))
         assert len(descent.needed_node_ids(100_000)) < 4 * MAX_ITEMS
 
 
@@ -94,14 +94,14 @@ def test_missing_node_skips_only_its_subtree() -> None:
     tree, descent = LocalTree(EMPTY, shelf.read), Descent(theirs)
     found = [
         *descent.begin(tree),
-        *descent.take(theirs, shelf.nodes[theirs], tree),
+        *descent.compare_node(theirs, shelf.nodes[theirs], tree),
     ]
     lost = children(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.needed_node_ids(10)[0] == lost.name
     descent.forget(lost.name)
     while names := descent.needed_node_ids(10):
         for name in names:
-            found += descent.take(name, shelf.nodes[name], tree)
+            found += descent.compare_node(name, shelf.nodes[name], tree)
     assert len(found) == 2_000 - lost.count
 
 
@@ -169,4 +169,4 @@ def test_one_node_in_two_places_is_refused() -> None:
     body = encode_node(top)
     descent = Descent(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
-        descent.take(node_id(body), body, LocalTree(EMPTY, lambda _: EMPTY_NODE))
+        descent.compare_node(node_id(body), body, LocalTree(EMPTY, lambda _: EMPTY_NODE))
