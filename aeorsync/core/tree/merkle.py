@@ -100,7 +100,7 @@ def edit(
     work = _EditState(read)
     if len(edits) <= _MAX_FAST_PATH_EDITS:
         with suppress(_BoundaryMovedError):
-            return work.done(_edit_within(root, sorted(edits.items()), work)[0])
+            return work.finish(_edit_within(root, sorted(edits.items()), work)[0])
         work = _EditState(read)
     top = work.node(root).level
     changes = dict(sorted(edits.items()))
@@ -109,7 +109,7 @@ def edit(
         changes = _edit_level(root, level, changes, work, {} if level else ahead or {})
         level += 1
     new_root = _build_upper_levels(top, changes, work) if level > top else root
-    return work.done(_collapse_root(new_root, work))
+    return work.finish(_collapse_root(new_root, work))
 
 
 @dataclass(slots=True)
@@ -140,7 +140,7 @@ class _EditState:
         self.bodies[name] = body
         return name
 
-    def done(self, root: bytes) -> EditResult:
+    def finish(self, root: bytes) -> EditResult:
         self.dropped.discard(EMPTY)
         for name in self.dropped & self.bodies.keys():
             self.dropped.discard(name)
