@@ -249,7 +249,7 @@ def _merge_into(
         if leaf is not None and splitter.is_empty:
             is_between = spot == len(keys) or leaf.node.keys[-1] < keys[spot]
             if is_between and edits[done : done + len(leaf.items)] == leaf.items:
-                splitter.take(leaf)
+                splitter.add_precomputed_leaf(leaf)
                 at, done = spot, done + len(leaf.items)
                 continue
         done += 1
@@ -301,7 +301,7 @@ class _NodeSplitter:
         ):
             self.flush()
 
-    def take(self, leaf: Leaf) -> None:
+    def add_precomputed_leaf(self, leaf: Leaf) -> None:
         """Take all items of a leaf, right after a cut."""
         self._work.made[leaf.name], self._work.bodies[leaf.name] = leaf.node, leaf.body
         self.cut[leaf.node.keys[-1]] = child_ref(leaf.name, len(leaf.items))
