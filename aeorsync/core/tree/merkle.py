@@ -322,7 +322,7 @@ class _Cursor:
         self.name = root
         self.node = work.node(root)
         while self.node.level > level:
-            self._down(min(bisect_left(self.node.keys, key), len(self.node.keys) - 1))
+            self._descend(min(bisect_left(self.node.keys, key), len(self.node.keys) - 1))
 
     @property
     def is_last(self) -> bool:
@@ -335,11 +335,11 @@ class _Cursor:
             if at + 1 < len(node.keys):
                 break
         self.node = node
-        self._down(at + 1)
+        self._descend(at + 1)
         while self.node.level > level:
-            self._down(0)
+            self._descend(0)
 
-    def _down(self, at: int) -> None:
+    def _descend(self, at: int) -> None:
         self._path.append((self.node, at))
         self.name = child_id(self.node.values[at])
         self.node = self._work.read(self.name)
