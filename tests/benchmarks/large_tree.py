@@ -73,7 +73,7 @@ def lose(node: NodeProcess, paths: list[str]) -> None:
     edits: dict[bytes, bytes | None] = {to_key(parse(path)): None for path in paths}
     edited = edit(head.root, NodeCache(store).read, edits)
     after = msgspec.structs.replace(head, root=edited.root)
-    store.commit(Commit(head, after, nodes=edited.made, dropped=edited.dropped))
+    store.commit(Commit(head, after, nodes=edited.new_bodies, dropped=edited.dropped))
     store.close()
 
 

@@ -56,7 +56,7 @@ class EditResult(msgspec.Struct, frozen=True):
     """The result of an edit."""
 
     root: bytes
-    made: dict[bytes, bytes]  # new nodes by id, to be stored before the root is published
+    new_bodies: dict[bytes, bytes]  # new nodes by id, to be stored before the root is published
     dropped: set[bytes]  # ids of nodes of the old tree that the new tree does not use
     nodes: dict[bytes, Node]  # the new nodes once more, decoded
 

@@ -567,8 +567,8 @@ class Draft:
         self.built_commit = Commit(
             before=before,
             after=after,
-            nodes={**live.made, **dead.made},
-            dropped=(live.dropped | dead.dropped) - live.made.keys() - dead.made.keys(),
+            nodes={**live.new_bodies, **dead.new_bodies},
+            dropped=(live.dropped | dead.dropped) - live.new_bodies.keys() - dead.new_bodies.keys(),
             changes=changes,
             conflicts=self._conflicts | marks.found,
         )

@@ -179,7 +179,7 @@ def change_trees(
         return
     # Done in this commit, so that garbage collection cannot remove the still unreferenced nodes.
     repository.retain_all_tree_nodes()
-    repository.trees.put({**live.made, **dead.made})
+    repository.trees.put({**live.new_bodies, **dead.new_bodies})
     root, graves = live.root.hex(), dead.root.hex()
     _save(repository, draft, msgspec.structs.replace(record, root=root, graves=graves))
 

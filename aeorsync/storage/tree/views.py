@@ -99,7 +99,7 @@ class NodeCache:
         """Add the nodes of an edited tree, which the next readers need."""
         with self._lock:
             for name, node in made.nodes.items():
-                self._cache_node(name, node, _size(node, made.made[name]))
+                self._cache_node(name, node, _size(node, made.new_bodies[name]))
 
     @property
     def held(self) -> int:

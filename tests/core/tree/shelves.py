@@ -18,7 +18,7 @@ class Shelf:
     def grow(self, items: dict, root: bytes = EMPTY) -> bytes:
         """Edit a tree, the empty one by default; returns the new root."""
         made = edit(root, self.read, dict(items))
-        self.nodes.update(made.made)
+        self.nodes.update(made.new_bodies)
         return made.root
 
     def reachable(self, root: bytes) -> set[bytes]:

@@ -40,9 +40,9 @@ def history(seed: int) -> tuple[Shelf, list[tuple[bytes, dict[bytes, bytes]]]]:
     for _ in range(40):
         (root, model), edits = states[-1], edits_of(draw, PLAIN[:1000] if seed == 0 else KEYS)
         made = edit(root, shelf.read, edits)
-        shelf.nodes.update(made.made)
+        shelf.nodes.update(made.new_bodies)
         assert set(made.dropped) == shelf.reachable(root) - shelf.reachable(made.root)
-        assert set(made.made) <= shelf.reachable(made.root)
+        assert set(made.new_bodies) <= shelf.reachable(made.root)
         states.append(
             (made.root, {k: v for k, v in sorted((model | edits).items()) if v is not None})
         )
@@ -152,8 +152,8 @@ def test_edit_and_diff_touch_only_the_path_to_the_changed_key(
 ) -> None:
     shelf, root, keys = large
     made, height = edit(root, shelf.read, {keys[10_050]: b"changed"}), shelf.read(root).level + 1
-    assert len(made.made) == len(made.dropped) == height
-    shelf.nodes.update(made.made)
+    assert len(made.new_bodies) == len(made.dropped) == height
+    shelf.nodes.update(made.new_bodies)
     for old, new, start, count in ((root, made.root, b"", 1), (EMPTY, root, keys[-10], 9)):
         shelf.reads = 0
         assert len(list(diff(old, new, shelf.read, shelf.read, start))) == count
