@@ -88,7 +88,7 @@ class KeyFinder:
         at = bisect_left(keys, key)
         return self._values[at] if at < len(keys) and keys[at] == key else None
 
-    def first(self, start: bytes) -> bytes | None:
+    def first_key_from(self, start: bytes) -> bytes | None:
         """Return the first key that is not before ``start``; None past the last one."""
         self._load_leaf(start)
         keys = self._keys

@@ -228,7 +228,7 @@ class Draft:
         self._read_subtrees.add(key)
         start, _ = below(key)
         if not is_within(self._first_edited(start), key):
-            return is_within(self._live.first(start), key)
+            return is_within(self._live.first_key_from(start), key)
         return any(dict(self._edited_inside(key)).values()) or bool(
             self.keys_inside(from_key(key))
         )
@@ -239,7 +239,7 @@ class Draft:
         self._read_subtrees.add(key)
         if is_within(self._first_edited(key), key):
             return self.entry(key) is None and not self.has_inside(key)
-        return not is_within(self._live.first(key), key) and self._original_entry(key) is None
+        return not is_within(self._live.first_key_from(key), key) and self._original_entry(key) is None
 
     @property
     def _sorted_edited_keys(self) -> list[bytes]:

@@ -64,7 +64,7 @@ def next_ranges(tombstones: KeyFinder, start: bytes) -> list[StoredRange]:
     Only records of the same kind, directory and incarnation are considered. A returned range may
     begin after ``start``.
     """
-    found, prefix = tombstones.first(start), start[:-_DIGITS]
+    found, prefix = tombstones.first_key_from(start), start[:-_DIGITS]
     if found is None or found[:-_DIGITS] != prefix:
         return []
     records = decode_entry(tombstones.get(found) or b"").versions

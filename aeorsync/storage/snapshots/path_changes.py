@@ -86,7 +86,7 @@ class PastReader:
         """Whether the directory of a path has any arrival records."""
         directory = key.rpartition(b"\0")[0]
         if not directory or directory != self._directory:  # root paths have separate records
-            found = self._records.first(record_key(key, (0, 0)))
+            found = self._records.first_key_from(record_key(key, (0, 0)))
             self._directory = directory
             self._has_arrivals = found is not None and found <= record_key(key, _LAST_DOT)
         return self._has_arrivals
@@ -101,7 +101,7 @@ class PastReader:
     def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
         prefix = SETTLED + key + b"\0"
-        if not (self._records.first(prefix) or b"").startswith(prefix):
+        if not (self._records.first_key_from(prefix) or b"").startswith(prefix):
             return []
         sides = list_resolved_sides(self._view, from_key(key), self._arrivals)
         return [side for side_key, side in sides if side_key == key]

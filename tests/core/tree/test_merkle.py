@@ -77,7 +77,7 @@ def test_it_reads_like_a_sorted_map(seed: int) -> None:
             assert merkle.has(root, shelf.read, low, high) == bool(expected)
             assert merkle.rank(root, shelf.read, low) == sum(key < low for key in model)
             assert merkle.get(root, shelf.read, low) == finder.get(low) == model.get(low)
-            assert finder.first(low) == next((key for key in model if key >= low), None)
+            assert finder.first_key_from(low) == next((key for key in model if key >= low), None)
 
 
 @SEEDS
