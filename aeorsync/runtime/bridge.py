@@ -55,11 +55,11 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     call = functools.partial(context.run, _call_guarding_stop, function, args, kwargs)
     future: Future[T] = threads.worker_pool().submit(call)
 
-    def leave() -> None:
+    def cancel_call() -> None:
         caller.has_left = True
         future.cancel()
 
-    return await _await_future(future, on_cancel=leave)
+    return await _await_future(future, on_cancel=cancel_call)
 
 
 def begin(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
