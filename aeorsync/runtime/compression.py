@@ -51,7 +51,7 @@ class _ObjectPool(Generic[T]):
         self._make = make
         self._idle: list[T] = []
 
-    def lend(self) -> T:
+    def acquire(self) -> T:
         """Return an idle object, or create one."""
         try:
             return self._idle.pop()
@@ -74,7 +74,7 @@ def compress(plain: bytes | memoryview) -> bytes | None:
     size = len(plain)
     if size < _MIN_SIZE:
         return None
-    compressor = _compressors.lend()
+    compressor = _compressors.acquire()
     try:
         if size > _SAMPLED:
             middle = size // 2
@@ -98,7 +98,7 @@ def decompress(compressed: bytes | memoryview, size: int) -> bytes:
         declared = zstandard.frame_content_size(compressed)
         if declared != size or declared > MAX_CHUNK:
             raise CorruptError("a chunk declares a wrong size")
-        decompressor = _decompressors.lend()
+        decompressor = _decompressors.acquire()
         try:
             return decompressor.decompress(compressed, max_output_size=MAX_CHUNK)
         finally:

@@ -26,7 +26,7 @@ def test_concurrent_threads_do_not_share_a_compressor() -> None:
     with ThreadPoolExecutor(8) as threads:
         assert all(threads.map(there_and_back, range(100)))
     assert len(compression._compressors._idle) <= 9
-    one, other = compression._compressors.lend(), compression._compressors.lend()
+    one, other = compression._compressors.acquire(), compression._compressors.acquire()
     assert one is not other
     compression._compressors.take_back(one)
     compression._compressors.take_back(other)
