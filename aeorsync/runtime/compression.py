@@ -58,7 +58,7 @@ class _ObjectPool(Generic[T]):
         except IndexError:
             return self._make()
 
-    def take_back(self, tool: T) -> None:
+    def release(self, tool: T) -> None:
         """Return an object to the pool."""
         self._idle.append(tool)
 
@@ -83,7 +83,7 @@ def compress(plain: bytes | memoryview) -> bytes | None:
                 return None
         compressed = compressor.compress(plain)
     finally:
-        _compressors.take_back(compressor)
+        _compressors.release(compressor)
     return compressed if len(compressed) < size - size // 16 else None
 
 
@@ -102,7 +102,7 @@ def decompress(compressed: bytes | memoryview, size: int) -> bytes:
         try:
             return decompressor.decompress(compressed, max_output_size=MAX_CHUNK)
         finally:
-            _decompressors.take_back(decompressor)
+            _decompressors.release(decompressor)
     except zstandard.ZstdError as error:
         raise CorruptError("a chunk cannot be decompressed") from error
 

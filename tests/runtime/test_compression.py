@@ -28,5 +28,5 @@ def test_concurrent_threads_do_not_share_a_compressor() -> None:
     assert len(compression._compressors._idle) <= 9
     one, other = compression._compressors.acquire(), compression._compressors.acquire()
     assert one is not other
-    compression._compressors.take_back(one)
-    compression._compressors.take_back(other)
+    compression._compressors.release(one)
+    compression._compressors.release(other)
