@@ -18,7 +18,7 @@ class BodyMemoryBudget(Protocol):
     """The memory budget of the request that a body belongs to."""
 
     @property
-    def should_save(self) -> bool:
+    def is_memory_low(self) -> bool:
         """Whether memory is low, so that only the necessary amount should be reserved."""
 
     def try_take(self, size: int) -> bool:
