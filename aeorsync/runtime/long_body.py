@@ -21,7 +21,7 @@ class BodyMemoryBudget(Protocol):
     def is_memory_low(self) -> bool:
         """Whether memory is low, so that only the necessary amount should be reserved."""
 
-    def try_take(self, size: int) -> bool:
+    def try_reserve(self, size: int) -> bool:
         """Reserve ``size`` bytes. Return False if the budget is insufficient."""
 
     def give(self, size: int) -> None:

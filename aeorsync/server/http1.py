@@ -618,7 +618,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def _grow_buffer(self) -> None:
         """Switch to a large buffer, if the memory budget allows."""
         budget = self._budget
-        if budget is not None and not budget.is_memory_low and budget.try_take(BUFFER_COST):
+        if budget is not None and not budget.is_memory_low and budget.try_reserve(BUFFER_COST):
             self._has_large_buffer = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
