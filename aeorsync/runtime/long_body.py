@@ -24,7 +24,7 @@ class BodyMemoryBudget(Protocol):
     def try_reserve(self, size: int) -> bool:
         """Reserve ``size`` bytes. Return False if the budget is insufficient."""
 
-    def give(self, size: int) -> None:
+    def release(self, size: int) -> None:
         """Release ``size`` reserved bytes."""
 
 

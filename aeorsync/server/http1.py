@@ -627,7 +627,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._flush()
         if self._has_large_buffer and self._budget is not None:
             self._rest.gather(SMALL_BUFFER)
-            self._budget.give(BUFFER_COST)
+            self._budget.release(BUFFER_COST)
             self._has_large_buffer = False
 
     def _flush(self) -> None:
