@@ -192,7 +192,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         """Return the shared buffer, or that of a long body."""
         del sizehint
-        return self._buffer if self._long_body is None else self._long_body.room
+        return self._buffer if self._long_body is None else self._long_body.free_space
 
     def buffer_updated(self, nbytes: int) -> None:
         """Parse the received bytes, or add them to a long body."""

@@ -48,7 +48,7 @@ class LongBody:
         self.gather(buffer_size)
 
     @property
-    def room(self) -> memoryview:
+    def free_space(self) -> memoryview:
         """The free part of the buffer, which receives the next bytes."""
         return self._buffer[self._size : self._size + self.left]
 

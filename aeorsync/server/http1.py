@@ -595,7 +595,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         """Return where to write the next bytes; never more than the body has."""
         del sizehint
-        return self._rest.room
+        return self._rest.free_space
 
     def buffer_updated(self, nbytes: int) -> None:
         """Process the bytes that were written to the buffer."""
