@@ -218,7 +218,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _buffer_long_body(self, rest: LongBody, nbytes: int) -> None:
         rest.note(nbytes)
-        if rest.is_due:
+        if rest.needs_draining:
             self._flush_long_body()
         elif not self._has_timer:
             self._has_timer = True

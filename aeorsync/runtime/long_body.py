@@ -53,7 +53,7 @@ class LongBody:
         return self._buffer[self._size : self._size + self.left]
 
     @property
-    def is_due(self) -> bool:
+    def needs_draining(self) -> bool:
         """Whether the buffer must be drained before more bytes can be read."""
         return not self.left or self._size == len(self._buffer)
 

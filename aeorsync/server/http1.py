@@ -601,7 +601,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         """Process the bytes that were written to the buffer."""
         self.last_read_at = self._connection.loop.time()
         self._rest.note(nbytes)
-        if self._rest.is_due:
+        if self._rest.needs_draining:
             self._flush()
             if not self._rest.left:
                 self._finish_body()
