@@ -45,7 +45,7 @@ class LongBody:
     def __init__(self, left: int, buffer_size: int = BODY_BLOCK_SIZE) -> None:
         """Expect ``left`` more bytes, and buffer up to ``buffer_size`` bytes at a time."""
         self.left = left  # bytes that have not arrived
-        self.gather(buffer_size)
+        self.reset_buffer(buffer_size)
 
     @property
     def free_space(self) -> memoryview:
@@ -57,7 +57,7 @@ class LongBody:
         """Whether the buffer must be drained before more bytes can be read."""
         return not self.left or self._size == len(self._buffer)
 
-    def gather(self, buffer_size: int) -> None:
+    def reset_buffer(self, buffer_size: int) -> None:
         """Replace the buffer with one of the given size. Drain the old buffer first."""
         self._buffer = memoryview(bytearray(buffer_size))
         self._size = 0

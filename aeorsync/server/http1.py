@@ -620,13 +620,13 @@ class BodyProtocol(asyncio.BufferedProtocol):
         budget = self._budget
         if budget is not None and not budget.is_memory_low and budget.try_reserve(BUFFER_COST):
             self._has_large_buffer = True
-            self._rest.gather(BODY_BLOCK_SIZE)
+            self._rest.reset_buffer(BODY_BLOCK_SIZE)
 
     def _shrink_buffer(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
         self._flush()
         if self._has_large_buffer and self._budget is not None:
-            self._rest.gather(SMALL_BUFFER)
+            self._rest.reset_buffer(SMALL_BUFFER)
             self._budget.release(BUFFER_COST)
             self._has_large_buffer = False
 
