@@ -233,7 +233,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _flush_long_body(self) -> None:
         """Queue the accumulated part of a long body for the caller."""
-        if self._long_body is not None and (piece := self._long_body.take()):
+        if self._long_body is not None and (piece := self._long_body.drain()):
             self._queue_body_piece(piece)
             self._pause_reading_if_full()
             self._wake_waiter()

@@ -67,7 +67,7 @@ class LongBody:
         self._size += size
         self.left -= size
 
-    def take(self) -> bytes:
+    def drain(self) -> bytes:
         """Return the buffered bytes and empty the buffer."""
         size, self._size = self._size, 0
         return bytes(self._buffer[:size])

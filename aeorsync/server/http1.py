@@ -634,7 +634,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if gathered := self._rest.take():
+        if gathered := self._rest.drain():
             self._connection.on_body(gathered)
 
     def _finish_body(self) -> None:
