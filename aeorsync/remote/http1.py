@@ -223,7 +223,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         elif not self._has_timer:
             self._has_timer = True
             asyncio.get_running_loop().call_later(GATHER_S, self._on_flush_timer)
-        if not rest.left:
+        if not rest.remaining:
             self._long_body = None
             self._is_complete = True
 

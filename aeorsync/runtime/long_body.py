@@ -44,18 +44,18 @@ class LongBody:
 
     def __init__(self, left: int, buffer_size: int = BODY_BLOCK_SIZE) -> None:
         """Expect ``left`` more bytes, and buffer up to ``buffer_size`` bytes at a time."""
-        self.left = left  # bytes that have not arrived
+        self.remaining = left  # bytes that have not arrived
         self.reset_buffer(buffer_size)
 
     @property
     def free_space(self) -> memoryview:
         """The free part of the buffer, which receives the next bytes."""
-        return self._buffer[self._size : self._size + self.left]
+        return self._buffer[self._size : self._size + self.remaining]
 
     @property
     def needs_draining(self) -> bool:
         """Whether the buffer must be drained before more bytes can be read."""
-        return not self.left or self._size == len(self._buffer)
+        return not self.remaining or self._size == len(self._buffer)
 
     def reset_buffer(self, buffer_size: int) -> None:
         """Replace the buffer with one of the given size. Drain the old buffer first."""
@@ -65,7 +65,7 @@ class LongBody:
     def note(self, size: int) -> None:
         """Record that ``size`` bytes were written to the free part of the buffer."""
         self._size += size
-        self.left -= size
+        self.remaining -= size
 
     def drain(self) -> bytes:
         """Return the buffered bytes and empty the buffer."""

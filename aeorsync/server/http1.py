@@ -603,7 +603,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._rest.note(nbytes)
         if self._rest.needs_draining:
             self._flush()
-            if not self._rest.left:
+            if not self._rest.remaining:
                 self._finish_body()
             elif not self._has_large_buffer:
                 self._grow_buffer()
