@@ -392,7 +392,7 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
     name, secret = (environment.get(f"AWS_{key}", "") for key in _AWS_KEY_NAMES)
     if name and secret:
         return msgspec.structs.replace(place, keys=(name, secret))
-    if place.credentials is None and not place.is_machine:
+    if place.credentials is None and not place.uses_machine_credentials:
         raise config_error(
             "the bucket needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
             "or set AEORSYNC_S3_CREDENTIALS to a credentials file"
@@ -437,7 +437,7 @@ def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
         bucket=bucket,
         prefix=prefix,
         credentials=Path(credentials).expanduser() if credentials and not is_machine else None,
-        is_machine=is_machine,
+        uses_machine_credentials=is_machine,
         own_url=parse_optional_url(given["own_url"]),
     )
 
