@@ -387,7 +387,7 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
     place = msgspec.structs.replace(
         place,
         region=environment.get("AWS_REGION") or place.region,
-        is_in_host=environment.get(_S3_STYLE_VARIABLE, "").lower() in {"true", "1"},
+        is_virtual_hosted=environment.get(_S3_STYLE_VARIABLE, "").lower() in {"true", "1"},
     )
     name, secret = (environment.get(f"AWS_{key}", "") for key in _AWS_KEY_NAMES)
     if name and secret:

@@ -19,7 +19,7 @@ class SharedPlace(msgspec.Struct, frozen=True):
     own_url: str | None = None
     region: str = "us-east-1"
     # Whether the bucket name is part of the host name instead of the path.
-    is_in_host: bool = False
+    is_virtual_hosted: bool = False
     # Access key ID and secret from the environment, if any. Omitted from the `repr`.
     keys: tuple[str, str] | None = None
 

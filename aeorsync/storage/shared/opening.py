@@ -105,14 +105,14 @@ def connect(place: SharedPlace) -> S3Store:
         _read(place.credentials)
         keys = {"credential_provider": partial(_provide_credentials, place.credentials)}
     endpoint = place.endpoint
-    if place.is_in_host:
+    if place.is_virtual_hosted:
         endpoint = endpoint.replace("://", f"://{place.bucket}.", 1)
     return S3Store(
         place.bucket,
         prefix=place.prefix or None,
         endpoint=endpoint,
         region=place.region,
-        virtual_hosted_style_request=place.is_in_host,
+        virtual_hosted_style_request=place.is_virtual_hosted,
         unsigned_payload=True,  # TLS protects the bytes, and each chunk has its hash
         client_options={
             "allow_http": endpoint.startswith("http:"),
