@@ -26,7 +26,7 @@ _MORE: Final = getattr(socket, "MSG_MORE", 0)
 class ByteSink(Protocol):
     """Accepts bytes in order until it is full."""
 
-    def take(self, data: Buffer) -> bool:
+    def write(self, data: Buffer) -> bool:
         """Accept all of ``data``, and return whether the sink can accept more."""
 
 
@@ -51,7 +51,7 @@ class SocketWriter:
     def __exit__(self, *_: object) -> None:
         self._socket.close()
 
-    def take(self, data: Buffer) -> bool:
+    def write(self, data: Buffer) -> bool:
         """See `ByteSink`."""
         left = memoryview(data)
         while left:

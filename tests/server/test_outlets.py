@@ -122,7 +122,7 @@ def test_socket_writer_never_writes_to_a_reused_file_descriptor() -> None:
         before.close()
         after, stranger = socket.socketpair()
         assert number in {after.fileno(), stranger.fileno()}
-        assert basin.take(b"for the first")
+        assert basin.write(b"for the first")
     assert client.recv(100) == b"for the first"
     assert not client.recv(100)
     for one in (after, stranger):
@@ -136,20 +136,20 @@ def test_socket_writer_keeps_unsent_bytes_and_yields_after_its_quota() -> None:
     ours, client = socket.socketpair()
     ours.settimeout(0)
     with SocketWriter(ours.fileno()) as basin:
-        assert not basin.take(DATA)
+        assert not basin.write(DATA)
         assert basin.rest == DATA[basin.sent :]
         assert basin.sent
     client.close()
     with SocketWriter(ours.fileno()) as basin:
-        assert not basin.take(b"nobody is there")
+        assert not basin.write(b"nobody is there")
         assert basin.rest == b"nobody is there"
     ours.close()
     with patch.object(socket_writer, "MAX_BYTES_PER_ROUND", 10):
         ours, client = socket.socketpair()
         with SocketWriter(ours.fileno()) as basin:
             assert [
-                basin.take(b"12345"),
-                basin.take(b"67890"),
+                basin.write(b"12345"),
+                basin.write(b"67890"),
             ] == [True, False]
             assert not basin.rest
         ours.close()

@@ -104,7 +104,7 @@ class ResumableReader:
         try:
             for piece in self._rest:
                 self._offset += len(piece)
-                if not sink.take(piece):
+                if not sink.write(piece):
                     return
         except LostChunkError:
             # The pieces before the lost chunk are valid, so they are sent first. The next call
@@ -128,7 +128,7 @@ class BatchSink:
         self._size = 0
         self._pieces: list[Buffer] = []
 
-    def take(self, data: Buffer) -> bool:
+    def write(self, data: Buffer) -> bool:
         """See `ByteSink`."""
         self._pieces.append(data)
         self._size += len(data)

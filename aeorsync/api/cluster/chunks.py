@@ -435,7 +435,7 @@ class StoredFrames:
         wants_more = True
         while wants_more and not self.is_ended:
             if self._at == len(self._names):
-                sink.take(END)
+                sink.write(END)
                 self.is_ended = True
             elif isinstance(sink, SocketWriter):
                 wants_more = self._send_next(sink)
@@ -455,7 +455,7 @@ class StoredFrames:
         if sent < len(head) + at.stored:
             rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
         self._at += 1
-        return sink.take(rest)
+        return sink.write(rest)
 
     def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
         """Read a chunk of whose frame ``sent`` bytes were sent."""
@@ -475,7 +475,7 @@ class StoredFrames:
         names = self._names[self._at : stop]
         parts = [part for chunk in self._read(names) for part in frame(chunk)]
         self._at = stop
-        return [sink.take(part) for part in parts][-1]
+        return [sink.write(part) for part in parts][-1]
 
     def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
         """Read chunks from their current location.
@@ -505,7 +505,7 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
         return None
     frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
     first = frames.new_batch()
-    first.take(HEADER)
+    first.write(HEADER)
     if frames.length < MIB:
         frames.write_to(first)
     fields = [
