@@ -65,7 +65,7 @@ class SocketWriter:
             left = left[written:]
         return self.sent < MAX_BYTES_PER_ROUND
 
-    def take_file(self, head: bytes, file: int, at: int, size: int) -> int:
+    def send_file(self, head: bytes, file: int, at: int, size: int) -> int:
         """Send ``head`` followed by a range of a file, without reading the file.
 
         Returns the total number of bytes sent. The count is short if the socket is full or the

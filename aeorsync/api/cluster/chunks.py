@@ -450,7 +450,7 @@ class StoredFrames:
         name = self._names[self._at]
         at = self._ranges[name]
         head = framing.encode_chunk_head(name, framing.Codec(at.codec), at.size, at.stored)
-        sent = sink.take_file(head, at.file.descriptor, at.at, at.stored)
+        sent = sink.send_file(head, at.file.descriptor, at.at, at.stored)
         rest = b""
         if sent < len(head) + at.stored:
             rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
