@@ -43,7 +43,7 @@ class SocketWriter:
         self._socket = socket.socket(fileno=os.dup(descriptor))
         self.sent = 0  # bytes that the socket accepted
         # Bytes that the socket did not accept. They must be sent before any others.
-        self.rest: Buffer = b""
+        self.unsent: Buffer = b""
 
     def __enter__(self) -> Self:
         return self
@@ -59,7 +59,7 @@ class SocketWriter:
                 written = self._socket.send(left)
             except OSError:
                 # The socket is full, or the client has gone, which the event loop will notice.
-                self.rest = left
+                self.unsent = left
                 return False
             self.sent += written
             left = left[written:]

@@ -137,12 +137,12 @@ def test_socket_writer_keeps_unsent_bytes_and_yields_after_its_quota() -> None:
     ours.settimeout(0)
     with SocketWriter(ours.fileno()) as basin:
         assert not basin.write(DATA)
-        assert basin.rest == DATA[basin.sent :]
+        assert basin.unsent == DATA[basin.sent :]
         assert basin.sent
     client.close()
     with SocketWriter(ours.fileno()) as basin:
         assert not basin.write(b"nobody is there")
-        assert basin.rest == b"nobody is there"
+        assert basin.unsent == b"nobody is there"
     ours.close()
     with patch.object(socket_writer, "MAX_BYTES_PER_ROUND", 10):
         ours, client = socket.socketpair()
@@ -151,6 +151,6 @@ def test_socket_writer_keeps_unsent_bytes_and_yields_after_its_quota() -> None:
                 basin.write(b"12345"),
                 basin.write(b"67890"),
             ] == [True, False]
-            assert not basin.rest
+            assert not basin.unsent
         ours.close()
         client.close()

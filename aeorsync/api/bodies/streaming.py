@@ -94,7 +94,7 @@ class ResumableReader:
         """Return the next batch; empty at the end. Blocking; see `write_to` for its errors."""
         batch = self.new_batch()
         self.write_to(batch)
-        return batch.rest
+        return batch.unsent
 
     def write_to(self, sink: ByteSink) -> None:
         """See `BodySource`."""
@@ -135,7 +135,7 @@ class BatchSink:
         return self._size < self._min_size
 
     @property
-    def rest(self) -> bytes:
+    def unsent(self) -> bytes:
         """The whole batch."""
         return b"".join(self._pieces)
 
@@ -199,7 +199,7 @@ class FileResponse(Response):
             async with socket_writers(is_light=pieces.is_light) as socket_writer:
                 sink = socket_writer or pieces.new_batch()
                 await with_recovery(node, pieces.write_to, sink)
-            body = sink.rest
+            body = sink.unsent
         await send({"type": "http.response.body", "body": b""})
 
 

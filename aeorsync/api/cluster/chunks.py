@@ -512,4 +512,4 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
         (b"content-type", FRAMES_TYPE.encode()),
         (b"content-length", b"%d" % (len(HEADER) + frames.length)),
     ]
-    return FileResponse(200, fields, first.rest, None if frames.is_ended else frames, node)
+    return FileResponse(200, fields, first.unsent, None if frames.is_ended else frames, node)
