@@ -26,7 +26,7 @@ _INFO: Final = struct.Struct("@2xB21xI28xI60xQ16xI")
 class Flow(NamedTuple):
     """How much of the data sent on a connection has arrived."""
 
-    taken: int = 0  # bytes that the other machine has acknowledged since the connection began
+    acked_bytes: int = 0  # bytes that the other machine has acknowledged since the connection began
     is_sending: bool = False  # whether sent data is not acknowledged yet
     is_vain: bool = False  # whether that data was retransmitted repeatedly with no response
     silent_s: float = 0.0  # seconds since the last acknowledgement
