@@ -185,7 +185,7 @@ class LivenessCheck:
         suspects, next_at = [], now + _CHECK_INTERVAL_S
         for exchange in list(self._exchanges.values()):
             flow = exchange.update(now)
-            if flow.is_vain and flow.silent_s >= self._times.lost_s:
+            if flow.is_stalled and flow.silent_s >= self._times.lost_s:
                 exchange.line.fail(httpx.ReadError("the connection is lost"))
             elif exchange.limit_s is None:
                 continue

@@ -28,7 +28,7 @@ class Flow(NamedTuple):
 
     acked_bytes: int = 0  # bytes that the other machine has acknowledged since the connection began
     is_sending: bool = False  # whether sent data is not acknowledged yet
-    is_vain: bool = False  # whether that data was retransmitted repeatedly with no response
+    is_stalled: bool = False  # whether that data was retransmitted repeatedly with no response
     silent_s: float = 0.0  # seconds since the last acknowledgement
     unsent: int = 0  # bytes that the kernel holds until the receiver has buffer space
 
