@@ -378,7 +378,7 @@ async def test_streams_share_one_feed_read_and_one_stats_computation(there: Serv
     node = there.here.node
     with patch.object(file_events, "read_page", wraps=file_events.read_page) as read:
         listeners = [asyncio.create_task(hear()) for _ in range(4)]
-        await until(lambda: node.bus.listeners == 4)
+        await until(lambda: node.bus.listener_count == 4)
         write(there, "/a")
         await asyncio.gather(*listeners)
     assert (read.call_count, node.bus in events._feed_readers) == (1, True)
@@ -402,14 +402,14 @@ async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: 
     bus = there.here.node.bus
     async with there.listen(EVENTS) as stream:
         await stream.event()
-        assert bus.listeners == 1
+        assert bus.listener_count == 1
     async with asyncio.timeout(3):  # sooner than the next check
-        await until(lambda: not bus.listeners)
+        await until(lambda: not bus.listener_count)
     async with there.listen(EVENTS) as stream:
         await stream.event()
         bus.close()
         assert await stream.rest() == []
-    await until(lambda: not bus.listeners)
+    await until(lambda: not bus.listener_count)
     async with there.listen(EVENTS) as stream:
         assert len(await stream.rest()) == 1
 
@@ -422,10 +422,10 @@ async def test_a_stream_ends_when_its_user_is_deactivated(
     async with there.listen(EVENTS, there.here.make_key(user_id=user.user_id)[0]) as stream:
         await stream.event()
         await asyncio.sleep(0.1)
-        assert node.bus.listeners
+        assert node.bus.listener_count
         await there.call("PATCH", f"/system/users/{user.user_id}", json={"is_active": False})
         assert [event.kind for event in await stream.rest() if event.kind] == []
-    await until(lambda: not node.bus.listeners)
+    await until(lambda: not node.bus.listener_count)
 
 
 @pytest.mark.parametrize("meanwhile", ["silence", "news without end", "a feed that outgrows it"])

@@ -99,13 +99,13 @@ async def test_paths_are_forwarded_verbatim_and_headers_are_not_duplicated(
 async def test_event_stream_is_forwarded_and_ends_with_its_client(both: Pair) -> None:
     node = both.caretaker.here.node
     async with both.other.listen("/system/events") as stream:
-        assert ((await stream.event()).kind, node.bus.listeners) == ("server_ready", 1)
+        assert ((await stream.event()).kind, node.bus.listener_count) == ("server_ready", 1)
         assert (await both.client.put("/files/a.txt", content=b"a")).status_code == 201
         await node.leader.catch_up()  # `Caretaking` does so at once
         assert (await stream.of("entries_created")).data["payload"]["entries"]
     async with both.other.listen("/query", None, {"type": "file"}) as stream:
         assert (await stream.event()).data["payload"]["path"] == "/a.txt"
-    await until(lambda: not node.bus.listeners)
+    await until(lambda: not node.bus.listener_count)
 
 
 async def test_leader_receives_the_client_address_and_rejects_a_forged_one(

@@ -71,7 +71,7 @@ async def show_metrics(call: Call) -> Response:
         cycle_totals=dict(node.sync_stats.sums),
         sync_health=_node_sync_health(node),
         queued_writes=node.repository.waiting,
-        streams=node.bus.listeners,
+        streams=node.bus.listener_count,
         moves=node.member.rebalancer.moves,
         search=None if node.search is None else await bridge.run(node.search.state),
     )

@@ -160,7 +160,7 @@ async def collect_stats(node: Node) -> StatsReply:
     """Collect the statistics of the node."""
     # Only the event loop may read these.
     cycles, peers = list(node.sync_stats.sums.values()), node.member.peers()
-    repository, now_ms, streams = node.repository, node.wall.now_ms(), node.bus.listeners
+    repository, now_ms, streams = node.repository, node.wall.now_ms(), node.bus.listener_count
     verdict = sync_health(peers, now_ms, node.started_ms)
 
     def read() -> StatsReply:

@@ -82,7 +82,7 @@ class StreamWakeup:
 
 def reserve_stream(call: Call) -> None:
     """Reserve memory for a new stream, or reject it if the node is at capacity."""
-    if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
+    if not call.caller.is_peer and call.node.bus.listener_count >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
     call.memory.reserve(STREAM_MEMORY_BYTES)
 

@@ -99,7 +99,7 @@ class Bus(Generic[T]):
         self._alarms: dict[float, dict[Listener[T], None]] = {}
 
     @property
-    def listeners(self) -> int:
+    def listener_count(self) -> int:
         """The current number of listeners."""
         return len(self._listeners)
 
