@@ -26,7 +26,7 @@ class HasherAhead:
     def __init__(self) -> None:
         """Prepare to hash a file."""
         self._hasher = hasher()
-        self._has_turn = _background_slots.acquire(blocking=False)
+        self._has_slot = _background_slots.acquire(blocking=False)
         self._hashing: tuple[Sequence[Buffer], Future[None]] | None = None
 
     def __enter__(self) -> Self:
@@ -34,13 +34,13 @@ class HasherAhead:
 
     def __exit__(self, *_: object) -> None:
         self._wait()
-        if self._has_turn:
+        if self._has_slot:
             _background_slots.release()
 
     def update(self, pieces: Sequence[Buffer]) -> None:
         """Add the next bytes, in order; they must not change any more."""
         self._wait()
-        if self._has_turn and sum(map(len, pieces)) >= MIN_BACKGROUND_BYTES:
+        if self._has_slot and sum(map(len, pieces)) >= MIN_BACKGROUND_BYTES:
             adding = threads.worker_pool().submit(partial(self._add, pieces))
             self._hashing = pieces, adding
         else:
