@@ -35,7 +35,7 @@ class Portal:
         self._thread: threading.Thread | None = None
 
     @property
-    def is_elsewhere(self) -> bool:
+    def is_inherited_by_fork(self) -> bool:
         """Whether the portal was inherited from the parent process through a fork."""
         return self._process != os.getpid()
 
@@ -53,11 +53,11 @@ class Portal:
         `RuntimeError` in a forked process or in the portal's own thread, where it would wait for
         ever.
         """
-        if self.is_elsewhere or threading.current_thread() is self._thread:
+        if self.is_inherited_by_fork or threading.current_thread() is self._thread:
             work.close()
             raise RuntimeError(
                 "this operation was started in another process; start it again in this process"
-                if self.is_elsewhere
+                if self.is_inherited_by_fork
                 else "a call cannot be made from inside another call"
             )
         pending = _PendingCall(work, self._running())
@@ -80,7 +80,7 @@ class Portal:
         ``users`` forever. Pass ``waits=False`` if the call can come from any thread at any time,
         such as during garbage collection.
         """
-        if self.is_elsewhere:
+        if self.is_inherited_by_fork:
             self.leave(*users)
             return
         loop = self._loop  # read without the lock, which this thread may already hold
