@@ -60,7 +60,7 @@ class Portal:
                 if self.is_inherited_by_fork
                 else "a call cannot be made from inside another call"
             )
-        pending = _PendingCall(work, self._running())
+        pending = _PendingCall(work, self._get_or_start_loop())
         try:
             if calls is not None:
                 pending.result.add_done_callback(lambda _: calls.put(None))
@@ -107,7 +107,7 @@ class Portal:
         thread.join()
         loop.close()
 
-    def _running(self) -> asyncio.AbstractEventLoop:
+    def _get_or_start_loop(self) -> asyncio.AbstractEventLoop:
         with self._lock:
             if self._loop is None:
                 loop = self._loop = asyncio.new_event_loop()
