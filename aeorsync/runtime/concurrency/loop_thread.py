@@ -125,7 +125,7 @@ class _PendingCall(Generic[T]):
         self.result: Future[T] = Future()  # done when the coroutine has ended, never before
         self._loop = loop
         self._task: asyncio.Task[T] | None = None
-        loop.call_soon_threadsafe(self._begin, work)
+        loop.call_soon_threadsafe(self._start_task, work)
 
     def cancel(self) -> None:
         """Cancel the coroutine and wait until it has ended; does nothing if it has."""
@@ -134,7 +134,7 @@ class _PendingCall(Generic[T]):
         self._loop.call_soon_threadsafe(self._cancel)
         wait((self.result,))
 
-    def _begin(self, work: Coroutine[Any, Any, T]) -> None:
+    def _start_task(self, work: Coroutine[Any, Any, T]) -> None:
         self._task = self._loop.create_task(work)
         self._task.add_done_callback(self._end)
 
