@@ -136,13 +136,13 @@ class _PendingCall(Generic[T]):
 
     def _start_task(self, work: Coroutine[Any, Any, T]) -> None:
         self._task = self._loop.create_task(work)
-        self._task.add_done_callback(self._end)
+        self._task.add_done_callback(self._copy_result)
 
     def _cancel(self) -> None:
         if self._task is not None:
             self._task.cancel()
 
-    def _end(self, task: "asyncio.Task[T]") -> None:
+    def _copy_result(self, task: "asyncio.Task[T]") -> None:
         if task.cancelled():
             self.result.set_exception(CancelledError())
         elif (error := task.exception()) is not None:
