@@ -35,15 +35,15 @@ async def prefetch(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
     raised at that item's position, so earlier items are still yielded.
     """
 
-    async def following() -> tuple[T, ...]:
+    async def next_item() -> tuple[T, ...]:
         async for item in items:
             return (item,)
         return ()
 
     try:
-        made = await following()
+        made = await next_item()
         while made:
-            coming = asyncio.create_task(following())
+            coming = asyncio.create_task(next_item())
             try:
                 yield made[0]
                 made = await coming
