@@ -36,7 +36,7 @@ _POLL_INTERVAL_S: Final = 0.02
 class QueueWorker(Protocol):
     """Serves one queue; safe from any thread."""
 
-    def promise(self) -> Future[Any]:
+    def create_future(self) -> Future[Any]:
         """Return a future for ``serve`` to complete."""
 
     def call(self) -> None:
@@ -71,7 +71,7 @@ class _Thread:
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
-    def promise(self) -> Future[Any]:
+    def create_future(self) -> Future[Any]:
         return Future()
 
     def call(self) -> None:

@@ -198,7 +198,7 @@ class Writer:
         again if the head has moved. With ``alone``, it gets a separate commit, so that
         ``draft.view`` is exactly the state that it changes.
         """
-        future: Future[T] = self._worker.promise()
+        future: Future[T] = self._worker.create_future()
         with self._close_lock:
             if self._is_closed:
                 future.set_exception(UnavailableError("this node is shutting down"))

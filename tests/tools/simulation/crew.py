@@ -75,7 +75,7 @@ class InlineAttendant:
         self._is_waited_for = is_waited_for
         self._is_busy = False
 
-    def promise(self) -> "Future[Any]":
+    def create_future(self) -> "Future[Any]":
         return Light()
 
     def call(self) -> None:
@@ -131,7 +131,7 @@ class DelayedAttendant(InlineAttendant):
         super().__init__(serve, is_waited_for)
         self._crew = crew
 
-    def promise(self) -> "Future[Any]":
+    def create_future(self) -> "Future[Any]":
         return _Promise(self)
 
     def call_later(self) -> None:
@@ -147,7 +147,7 @@ class _Outer:
 
     def __init__(self, inner: DelayedAttendant) -> None:
         self._inner = inner
-        self.promise = inner.promise
+        self.create_future = inner.create_future
         self.call = inner.call_later
         self.join = inner.join
 
