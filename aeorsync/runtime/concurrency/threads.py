@@ -1,7 +1,7 @@
 """Runs blocking work in threads.
 
     a single call      `WorkerPool.submit`    runs in a pool thread
-    a queue            `WorkerPool.attend`    is served by a dedicated thread
+    a queue            `WorkerPool.serve_queue`    is served by a dedicated thread
 
 The pool limits the number of working threads, not counting threads that wait for a remote server.
 Disk waits are short, but a remote server may block threads for a long time and stall all other
@@ -52,7 +52,7 @@ class WorkerPool(Protocol):
     def submit(self, call: Callable[[], T]) -> Future[T]:
         """Run a call as soon as a worker is free."""
 
-    def attend(
+    def serve_queue(
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> QueueWorker:
         """Serve a queue by calling ``serve`` again and again.
@@ -178,7 +178,7 @@ class Threads:
         """See `WorkerPool`."""
         return self._pool.submit(call)
 
-    def attend(
+    def serve_queue(
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> QueueWorker:
         """See `WorkerPool`."""

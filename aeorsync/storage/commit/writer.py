@@ -166,7 +166,7 @@ class Writer:
         self._is_closed = False
         self._close_lock = threading.Lock()
         pool = threads.worker_pool()
-        self._worker = pool.attend("aeorsync-writer", self._serve, self._has_work)
+        self._worker = pool.serve_queue("aeorsync-writer", self._serve, self._has_work)
 
     def listen(self, listener: Callable[[Committed], None]) -> None:
         """Call ``listener`` after each durable commit, one at a time; it must not block."""

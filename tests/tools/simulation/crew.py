@@ -102,7 +102,7 @@ class InlineCrew:
             future.set_exception(error)
         return future
 
-    def attend(
+    def serve_queue(
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> InlineAttendant:
         del name
@@ -170,7 +170,7 @@ class DelayedCrew:
         self.later(partial(_made, future, call))
         return future
 
-    def attend(
+    def serve_queue(
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> _Outer:
         del name
