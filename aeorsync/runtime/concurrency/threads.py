@@ -111,7 +111,7 @@ class Workers:
             self._changed.notify()
         elif self._threads - self._waiting < MAX_WORKING and self._threads < _MAX_THREADS:
             try:
-                threading.Thread(target=self._work, name=self._name, daemon=True).start()
+                threading.Thread(target=self._run_worker, name=self._name, daemon=True).start()
             except RuntimeError:  # system thread limit reached: existing threads do the work
                 if not self._threads:
                     self._calls.clear()
@@ -119,7 +119,7 @@ class Workers:
             else:
                 self._threads += 1
 
-    def _work(self) -> None:
+    def _run_worker(self) -> None:
         _thread_state.pool = self
         while (taken := self._take()) is not None:
             future, call = taken
