@@ -121,7 +121,7 @@ class Workers:
 
     def _run_worker(self) -> None:
         _thread_state.pool = self
-        while (taken := self._take()) is not None:
+        while (taken := self._next_call()) is not None:
             future, call = taken
             if future.set_running_or_notify_cancel():
                 try:
@@ -133,7 +133,7 @@ class Workers:
                     del result
             del taken, future, call  # or an idle thread would keep them in memory
 
-    def _take(self) -> tuple[Future[Any], Callable[[], Any]] | None:
+    def _next_call(self) -> tuple[Future[Any], Callable[[], Any]] | None:
         """Return the next call, or None if this thread is surplus and should exit."""
         with self._changed:
             while True:
