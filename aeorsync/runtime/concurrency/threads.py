@@ -154,7 +154,7 @@ class Workers:
             if self._calls:
                 self._dispatch()
 
-    def come_back(self) -> None:
+    def end_remote_wait(self) -> None:
         """Count the current thread as working again."""
         with self._changed:
             self._waiting -= 1
@@ -232,4 +232,4 @@ def waiting() -> Iterator[None]:
     try:
         yield
     finally:
-        pool.come_back()
+        pool.end_remote_wait()
