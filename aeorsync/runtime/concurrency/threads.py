@@ -95,7 +95,7 @@ class Workers:
         self._threads = self._idle = self._waiting = 0
         self._process = os.getpid()
         self._pause = threading.Event()  # never set, so waiting on it is a sleep
-        atexit.register(self._finish)
+        atexit.register(self._wait_at_exit)
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
         """Run a call as soon as a thread is free."""
@@ -159,7 +159,7 @@ class Workers:
         with self._changed:
             self._waiting -= 1
 
-    def _finish(self) -> None:
+    def _wait_at_exit(self) -> None:
         """At process exit, wait for all calls except those blocked on a remote server."""
         if os.getpid() != self._process:
             return
