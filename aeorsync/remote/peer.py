@@ -243,7 +243,7 @@ class PeerClient:
                 bases if self.deltas else framed.NO_BASES,
                 manner=manner,
                 encoding=self.encoding,
-                pace=partial(self.throttle.pay, timer=timer),
+                pace=partial(self.throttle.wait_for_bandwidth, timer=timer),
             )
             async with aclosing(incoming):
                 async for chunks in incoming:
@@ -275,7 +275,7 @@ class PeerClient:
     ) -> T:
         first, last = framing.encode(Kind.HEADER, pack(header)), framing.encode(Kind.END, pack({}))
         body = b"".join((first, *frames, last))
-        await self.throttle.pay(len(body))
+        await self.throttle.wait_for_bandwidth(len(body))
         response = await self.connection.call(
             "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_TIMEOUT_S
         )
@@ -329,7 +329,7 @@ class PeerClient:
         size = 0
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
         async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
-            pace = partial(self.throttle.pay, timer=timer)
+            pace = partial(self.throttle.wait_for_bandwidth, timer=timer)
             async with aclosing(framed.stream_frames(self.connection, request, pace)) as batches:
                 async for batch in batches:
                     found += batch

@@ -29,7 +29,7 @@ class Throttle:
         """Use another rate from now on, also for tasks that are waiting already."""
         self._bucket.change(rate, _now())
 
-    async def pay(self, size: int, timer: asyncio.Timeout | None = None) -> None:
+    async def wait_for_bandwidth(self, size: int, timer: asyncio.Timeout | None = None) -> None:
         """Wait until ``size`` bytes are paid for. Call this after transferring them.
 
         ``timer`` is a deadline for the peer, which is extended by the time waited here.

@@ -21,13 +21,13 @@ async def test_concurrent_tasks_share_one_rate_limit(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._now", lambda: now)
     monkeypatch.setattr(asyncio, "sleep", sleep_in_simulated_time)
     throttle = Throttle(1_000_000)
-    await asyncio.gather(*(throttle.pay(50_000) for _ in range(9)))
+    await asyncio.gather(*(throttle.wait_for_bandwidth(50_000) for _ in range(9)))
     assert 0.19 < now < 0.5
 
 
 async def test_without_a_limit_nobody_waits() -> None:
     async with asyncio.timeout(0.5):
-        await Throttle().pay(10**12)
+        await Throttle().wait_for_bandwidth(10**12)
 
 
 async def test_removing_the_limit_releases_waiting_tasks(
@@ -36,7 +36,7 @@ async def test_removing_the_limit_releases_waiting_tasks(
     monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._SLICE_S", 0.01)
 
     throttle = Throttle(1)
-    waiting = asyncio.create_task(throttle.pay(1_000_000))
+    waiting = asyncio.create_task(throttle.wait_for_bandwidth(1_000_000))
     await asyncio.sleep(0.05)
     assert not waiting.done()
     throttle.change(0)
@@ -47,10 +47,10 @@ async def test_removing_the_limit_releases_waiting_tasks(
 async def test_deadline_is_extended_by_the_throttling_delay() -> None:
     throttle = Throttle(100_000)
     async with asyncio.timeout(0.1) as timer:
-        await throttle.pay(50_000, timer)
+        await throttle.wait_for_bandwidth(50_000, timer)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.1):
-            await throttle.pay(50_000)
+            await throttle.wait_for_bandwidth(50_000)
 
 
 RATES = st.integers(1, 10_000_000)
