@@ -34,7 +34,7 @@ class Throttle:
 
         ``timer`` is a deadline for the peer, which is extended by the time waited here.
         """
-        self._bucket.take(size, _now())
+        self._bucket.consume(size, _now())
         while (wait := self._bucket.wait_s(_now())) > 0:
             sleep_s = min(wait, _SLICE_S)
             if timer is not None and (when := timer.when()) is not None:
@@ -68,7 +68,7 @@ class Bucket:
         self._rate = rate
         self._level = min(self._level, rate * BURST_S) if rate else 0.0
 
-    def take(self, amount: float, now: float) -> None:
+    def consume(self, amount: float, now: float) -> None:
         """Record that ``amount`` has passed."""
         self._refill(now)
         if self._rate:

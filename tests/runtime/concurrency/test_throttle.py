@@ -64,7 +64,7 @@ def test_transfer_never_exceeds_the_rate_plus_one_burst(
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
     for amount, idle in pieces:
         now += idle
-        bucket.take(amount, now)
+        bucket.consume(amount, now)
         passed += amount
         now += bucket.wait_s(now)
         assert passed <= rate * (now + BURST_S) * (1 + 1e-9) + 1
@@ -76,7 +76,7 @@ def test_continuous_sender_achieves_the_full_rate(
 ) -> None:
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
     for amount, _ in pieces:
-        bucket.take(amount, now)
+        bucket.consume(amount, now)
         passed += amount
         now += bucket.wait_s(now)
     assert now <= passed / rate * (1 + 1e-9) + 1e-6
@@ -85,28 +85,28 @@ def test_continuous_sender_achieves_the_full_rate(
 @given(RATES, st.integers(0, 10**9), st.floats(0, 10))
 def test_concurrent_senders_share_one_bucket(rate: int, amount: int, later: float) -> None:
     one, two = Bucket(rate, 0.0), Bucket(rate, 0.0)
-    one.take(2 * amount, later)
-    two.take(amount, later)
-    two.take(amount, later)
+    one.consume(2 * amount, later)
+    two.consume(amount, later)
+    two.consume(amount, later)
     assert one.wait_s(later) == two.wait_s(later)
 
 
 def test_rate_change_applies_immediately_and_keeps_the_debt() -> None:
     bucket = Bucket(100, 0.0)
-    bucket.take(1025, 0.0)
+    bucket.consume(1025, 0.0)
     assert bucket.wait_s(0.0) == 10
     bucket.change(1000, 5.0)
     assert bucket.wait_s(5.0) == 0.5
     bucket.change(0, 5.0)
-    bucket.take(10**9, 5.0)
+    bucket.consume(10**9, 5.0)
     assert bucket.wait_s(5.0) == 0
     bucket.change(100, 5.0)
-    bucket.take(100, 5.0)
+    bucket.consume(100, 5.0)
     assert bucket.wait_s(5.0) == 1
 
 
 def test_clock_going_backwards_adds_no_tokens() -> None:
     bucket = Bucket(100, 10.0)
-    bucket.take(125, 10.0)
+    bucket.consume(125, 10.0)
     assert bucket.wait_s(5.0) == 1
     assert bucket.wait_s(10.0) == 1
