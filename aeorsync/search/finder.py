@@ -115,7 +115,7 @@ class Finder:
         self._in_texts = [word.in_texts() for word in query.words]
         self._hints = _join_with_and(hints(query.folder, query.access))
 
-    def page(
+    def find_page(
         self, cursor: SearchCursor, limit: int
     ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """Return a page of matches, best first within each round, and the next cursor."""

@@ -85,7 +85,7 @@ def asked_ms(path: Path, looks: SearchFields, words: str, glob: str | None = Non
     question = SearchQuery(parse_query(words), looks, b"", access, allows)
     with database.reading(path) as index:
         finder = Finder(index, question)
-        for found in finder.page(SearchCursor(), 20)[0]:
+        for found in finder.find_page(SearchCursor(), 20)[0]:
             finder.snippet(found)
     return (time.thread_time() - began) * 1000
 

@@ -104,7 +104,7 @@ class Kept:
             parse_query(words), looks, folder, Access.from_rule_lists([rules]), allows
         )
         with database.reading(self.path) as index:
-            return Finder(index, question).page(place, limit)
+            return Finder(index, question).find_page(place, limit)
 
     def find(self, words: str, **options: object) -> list[str]:
         """Return the matching paths in result order."""

@@ -95,7 +95,7 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
     def work(index: sqlite3.Connection) -> list[str]:
         question = SearchQuery(parse_query("word"), "both", b"", EVERYTHING, lambda *_: True)
         finder = Finder(index, question)
-        return [finder.snippet(one).text[:4] for one in finder.page(SearchCursor(), 1)[0]]
+        return [finder.snippet(one).text[:4] for one in finder.find_page(SearchCursor(), 1)[0]]
 
     kept.take_in({"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()})
     kept.worker.index._db.execute(harm)

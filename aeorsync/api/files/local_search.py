@@ -154,7 +154,7 @@ def _search_page(
     index: sqlite3.Connection,
 ) -> tuple[list[Match], SearchCursor | None]:
     finder = Finder(index, query)
-    found, cursor = finder.page(start, request.limit)
+    found, cursor = finder.find_page(start, request.limit)
     with node.repository.view() as view:
         matches = [_current_match(node, view, request.access, one, finder) for one in found]
     return [match for match in matches if match is not None], cursor
