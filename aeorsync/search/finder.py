@@ -121,8 +121,8 @@ class Finder:
         """Return a page of matches, best first within each round, and the next cursor."""
         found: list[SearchMatch] = []
         while len(found) < limit and (cursor.names or cursor.texts):
-            names, after_names = self._round(self._names(cursor.names))
-            texts, after_texts = self._round(self._texts(cursor.texts))
+            names, after_names = self._next_round(self._names(cursor.names))
+            texts, after_texts = self._next_round(self._texts(cursor.texts))
             ranked = sorted([*names, *texts], key=lambda one: (-one.score, one.key))
             part = ranked[cursor.seen : cursor.seen + limit - len(found)]
             found += part
@@ -142,7 +142,7 @@ class Finder:
             return name_snippet(paths.name(paths.from_key(found.key)), self._question.words)
         return text_snippet(self._text(found.text), self._in_texts)
 
-    def _round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
+    def _next_round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
         """Return the next round of matches, and the ID to continue below (0 at the end)."""
         part = list(islice(rows, ROUND))
         return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
