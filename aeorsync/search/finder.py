@@ -121,7 +121,7 @@ class Finder:
         """Return a page of matches, best first within each round, and the next cursor."""
         found: list[SearchMatch] = []
         while len(found) < limit and (cursor.names or cursor.texts):
-            names, after_names = self._next_round(self._names(cursor.names))
+            names, after_names = self._next_round(self._name_matches(cursor.names))
             texts, after_texts = self._next_round(self._texts(cursor.texts))
             ranked = sorted([*names, *texts], key=lambda one: (-one.score, one.key))
             part = ranked[cursor.seen : cursor.seen + limit - len(found)]
@@ -147,7 +147,7 @@ class Finder:
         part = list(islice(rows, ROUND))
         return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
 
-    def _names(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
+    def _name_matches(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         if not before or self._question.looks == "content":
             return
         words = _join_with_and(word.name_query() for word in self._question.words)
