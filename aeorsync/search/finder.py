@@ -122,7 +122,7 @@ class Finder:
         found: list[SearchMatch] = []
         while len(found) < limit and (cursor.names or cursor.texts):
             names, after_names = self._next_round(self._name_matches(cursor.names))
-            texts, after_texts = self._next_round(self._texts(cursor.texts))
+            texts, after_texts = self._next_round(self._content_matches(cursor.texts))
             ranked = sorted([*names, *texts], key=lambda one: (-one.score, one.key))
             part = ranked[cursor.seen : cursor.seen + limit - len(found)]
             found += part
@@ -157,7 +157,7 @@ class Finder:
             if score is not None and self._question.allows(key, "name"):
                 yield number, SearchMatch(key, score)
 
-    def _texts(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
+    def _content_matches(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         """Yield the content matches, newest first.
 
         The full-text index collects all texts with a word before it can return the newest. The
