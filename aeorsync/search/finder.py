@@ -184,7 +184,7 @@ class Finder:
                 before = number
                 left += _READ_COST if fits else -_READ_COST if is_open else -1
                 if fits:
-                    yield number, self._found(key, text)
+                    yield number, self._content_match(key, text)
             else:
                 return
 
@@ -208,7 +208,7 @@ class Finder:
             return True
         return None if (more or 0) > _LONG else has_all(self._text(text), self._in_texts)
 
-    def _found(self, key: bytes, text: int) -> SearchMatch:
+    def _content_match(self, key: bytes, text: int) -> SearchMatch:
         [[head]] = self._index.execute("SELECT head FROM texts WHERE id = ?", (text,))
         return SearchMatch(key, text_score(head or "", self._in_texts), text)
 
