@@ -140,7 +140,7 @@ class Finder:
         """Return the snippet that shows why a file matches."""
         if found.text is None:
             return name_snippet(paths.name(paths.from_key(found.key)), self._question.words)
-        return text_snippet(self._text(found.text), self._in_texts)
+        return text_snippet(self._load_text(found.text), self._in_texts)
 
     def _next_round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
         """Return the next round of matches, and the ID to continue below (0 at the end)."""
@@ -206,13 +206,13 @@ class Finder:
         # The last word of the head may continue in the rest.
         if has_all(head[: head.rfind(" ") + 1], self._in_texts):
             return True
-        return None if (more or 0) > _LONG else has_all(self._text(text), self._in_texts)
+        return None if (more or 0) > _LONG else has_all(self._load_text(text), self._in_texts)
 
     def _content_match(self, key: bytes, text: int) -> SearchMatch:
         [[head]] = self._index.execute("SELECT head FROM texts WHERE id = ?", (text,))
         return SearchMatch(key, text_score(head or "", self._in_texts), text)
 
-    def _text(self, text: int) -> str:
+    def _load_text(self, text: int) -> str:
         [row] = self._index.execute("SELECT head, rest FROM texts WHERE id = ?", (text,))
         return text_of(*row)
 
