@@ -110,7 +110,7 @@ class Finder:
 
     def __init__(self, index: sqlite3.Connection, query: SearchQuery) -> None:
         self._index = index
-        self._question = query
+        self._query = query
         self._in_names = [word.in_names() for word in query.words]
         self._in_texts = [word.in_texts() for word in query.words]
         self._hints = _join_with_and(hints(query.folder, query.access))
@@ -139,7 +139,7 @@ class Finder:
     def snippet(self, found: SearchMatch) -> Snippet:
         """Return the snippet that shows why a file matches."""
         if found.text is None:
-            return name_snippet(paths.name(paths.from_key(found.key)), self._question.words)
+            return name_snippet(paths.name(paths.from_key(found.key)), self._query.words)
         return text_snippet(self._load_text(found.text), self._in_texts)
 
     def _next_round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
@@ -148,13 +148,13 @@ class Finder:
         return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
 
     def _name_matches(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
-        if not before or self._question.looks == "content":
+        if not before or self._query.looks == "content":
             return
-        words = _join_with_and(word.name_query() for word in self._question.words)
+        words = _join_with_and(word.name_query() for word in self._query.words)
         bindings = f"{words} AND {self._hints}" if self._hints else words
         for number, key in self._index.execute(_NAMES, (bindings, before)):
             score = self._name_score(key)
-            if score is not None and self._question.allows(key, "name"):
+            if score is not None and self._query.allows(key, "name"):
                 yield number, SearchMatch(key, score)
 
     def _content_matches(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
@@ -164,9 +164,9 @@ class Finder:
         newest texts are therefore read directly for as long as most of them match, so a common
         word costs the same in an index of any size.
         """
-        if not before or self._question.looks == "name":
+        if not before or self._query.looks == "name":
             return
-        words = " AND ".join(word.text_query() for word in self._question.words)
+        words = " AND ".join(word.text_query() for word in self._query.words)
         hints = self._hints
         for query, max_misses in (
             (_LATEST_HINTED if hints else _LATEST, _MAX_MISSES),
@@ -190,7 +190,7 @@ class Finder:
 
     def _is_content_candidate(self, key: bytes) -> bool:
         """Whether a file may be found by its text."""
-        query = self._question
+        query = self._query
         if query.folder and not key.startswith(query.folder + b"\0"):
             return False
         if query.looks == "both" and self._name_score(key) is not None:
