@@ -74,7 +74,7 @@ class Follower:
         self._worker.stop_if_file_is_lost()
         # Queried on every step, because the indexer replaces an unusable index with a new one.
         kept = self._worker.call("position")
-        position = self._begin() if kept is None else msgspec.msgpack.decode(kept, type=Position)
+        position = self._initial_position() if kept is None else msgspec.msgpack.decode(kept, type=Position)
         self.position = position
         if position.walked is not None:
             self._walk(position, position.walked)
@@ -90,7 +90,7 @@ class Follower:
         """Refresh the index totals."""
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
 
-    def _begin(self) -> Position:
+    def _initial_position(self) -> Position:
         self.was_whole = False
         return Position(self._repository.epoch, self._repository.head.seq, walked=b"")
 
@@ -122,7 +122,7 @@ class Follower:
             with suppress(CorruptError):  # the old tree is not kept any more
                 self._take_differences(position.root)
                 return
-        self._walk(self._begin(), b"")
+        self._walk(self._initial_position(), b"")
 
     def _take_differences(self, old: bytes) -> None:
         with self._repository.view() as view:
