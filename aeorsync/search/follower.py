@@ -79,7 +79,7 @@ class Follower:
         if position.walked is not None:
             self._walk(position, position.walked)
         elif not self._repository.has_feed_since(position.epoch, position.seq):
-            self._compare(position)
+            self._resync_with_tree(position)
         elif position.seq < self._repository.head.seq:
             self._index_next_changes(position)
         else:
@@ -116,7 +116,7 @@ class Follower:
             root = view.head.root if view.head.seq == last else b""
             self._index_paths(view, (change.key for change in changes), (last, root))
 
-    def _compare(self, position: Position) -> None:
+    def _resync_with_tree(self, position: Position) -> None:
         """Index the differences between the indexed tree and the current tree."""
         if position.root:
             with suppress(CorruptError):  # the old tree is not kept any more
