@@ -120,11 +120,11 @@ class Follower:
         """Index the differences between the indexed tree and the current tree."""
         if position.root:
             with suppress(CorruptError):  # the old tree is not kept any more
-                self._take_differences(position.root)
+                self._index_differences(position.root)
                 return
         self._walk(self._initial_position(), b"")
 
-    def _take_differences(self, old: bytes) -> None:
+    def _index_differences(self, old: bytes) -> None:
         with self._repository.view() as view:
             differences = self._repository.diff_trees(old, view.head.root)
             keys = (key for key, _, _ in differences)
