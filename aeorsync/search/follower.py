@@ -174,10 +174,10 @@ class Follower:
         elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
             self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")
         else:
-            return self._send(wanted, kind, version.content)
+            return self._send_to_indexer(wanted, kind, version.content)
         return 0
 
-    def _send(self, wanted: PendingText, kind: kinds.Kind, content: Content) -> int:
+    def _send_to_indexer(self, wanted: PendingText, kind: kinds.Kind, content: Content) -> int:
         size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
         work_s = min(WORK_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
