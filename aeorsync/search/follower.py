@@ -83,7 +83,7 @@ class Follower:
         elif position.seq < self._repository.head.seq:
             self._index_next_changes(position)
         else:
-            return self._read_texts(position.seq) or bool(self._worker.call("tidy"))
+            return self._extract_due_texts(position.seq) or bool(self._worker.call("tidy"))
         return True
 
     def count(self) -> None:
@@ -145,7 +145,7 @@ class Follower:
         position = Position(self._repository.epoch, *reached)
         self._worker.call("put", rows, gone, None, msgspec.msgpack.encode(position))
 
-    def _read_texts(self, seq: int) -> bool:
+    def _extract_due_texts(self, seq: int) -> bool:
         """Extract the next texts, given an index current to ``seq``.
 
         Return whether any were due.
