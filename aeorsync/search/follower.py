@@ -155,12 +155,12 @@ class Follower:
         read = 0
         self.was_whole = self.was_whole or not wanted
         for one in wanted:
-            read += self._read_text(one, seq)
+            read += self._extract_text(one, seq)
             if read >= STEP_BYTES:
                 break
         return bool(wanted)
 
-    def _read_text(self, wanted: PendingText, seq: int) -> int:
+    def _extract_text(self, wanted: PendingText, seq: int) -> int:
         """Extract one text. Return its cost in bytes, which is inflated if it was slow."""
         with self._repository.view() as view:
             visible = view.sight(paths.from_key(wanted.key))
