@@ -67,7 +67,7 @@ class Follower:
         self.position: Position | None = None  # as of the last step
         self.counts = Counts()  # index totals as of the last count
         # Whether all paths and texts have been indexed at least once since startup.
-        self.was_whole = False
+        self.was_fully_indexed = False
 
     def step(self) -> bool:
         """Perform one step of indexing. Return False if no work remains."""
@@ -91,7 +91,7 @@ class Follower:
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
 
     def _initial_position(self) -> Position:
-        self.was_whole = False
+        self.was_fully_indexed = False
         return Position(self._repository.epoch, self._repository.head.seq, walked=b"")
 
     def _walk(self, position: Position, after: bytes) -> None:
@@ -153,7 +153,7 @@ class Follower:
         rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
         wanted = msgspec.convert(rows, list[PendingText])
         read = 0
-        self.was_whole = self.was_whole or not wanted
+        self.was_fully_indexed = self.was_fully_indexed or not wanted
         for one in wanted:
             read += self._extract_text(one, seq)
             if read >= STEP_BYTES:

@@ -162,7 +162,7 @@ class Search:
     @property
     def was_whole(self) -> bool:
         """Whether all paths and texts have been indexed at least once."""
-        return self._follower.was_whole
+        return self._follower.was_fully_indexed
 
     def state(self) -> SearchState:
         """Return the status of the index. Blocking."""

@@ -217,9 +217,9 @@ def test_a_text_that_takes_long_is_read_after_all_others(
 
 def test_index_is_complete_only_after_text_extraction(kept: Kept) -> None:
     put(kept.repository, "/a.txt", b"word")
-    while not kept.follower.was_whole:
+    while not kept.follower.was_fully_indexed:
         kept.follower.step()
     assert kept.find("word") == ["/a.txt"]
     put(kept.repository, "/hidden.txt", b"other")
     kept.follower.step()
-    assert kept.follower.was_whole
+    assert kept.follower.was_fully_indexed
