@@ -287,7 +287,7 @@ def rich_text(data: bytes) -> Iterator[str]:
         data = data.decode("utf-16", "replace").encode("cp1252", "replace")
     reader = _RtfReader()
     while found := _TOKEN.search(data, reader.at):
-        reader.take(found)
+        reader.handle_token(found)
         if reader.line[-1:] == ["\n"]:
             yield reader.end_line()
     yield reader.end_line()
@@ -320,7 +320,7 @@ class _RtfReader:
         text, self.line = "".join(self.line), []
         return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
-    def take(self, found: re.Match[bytes]) -> None:
+    def handle_token(self, found: re.Match[bytes]) -> None:
         """Process the next token."""
         self.at = found.end()
         if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
