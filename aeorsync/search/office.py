@@ -335,13 +335,13 @@ class _RtfReader:
             self._emit("")
             self._skipped = 0
             if found["brace"]:
-                self._nest(opens=found["brace"] == b"{")
+                self._handle_brace(opens=found["brace"] == b"{")
             else:
                 self._handle_control_word(
                     found["word"] or found["sign"], int(found["number"] or 1)
                 )
 
-    def _nest(self, *, opens: bool) -> None:
+    def _handle_brace(self, *, opens: bool) -> None:
         if len(self._outer) > _MAX_NESTING:
             text = "its groups are nested too deeply"
             raise ValueError(text)
