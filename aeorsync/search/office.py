@@ -326,11 +326,11 @@ class _RtfReader:
         if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
             self._emit(text)
         elif found["text"]:
-            self._collect(found["text"].translate(None, b"\r\n"))
+            self._buffer_bytes(found["text"].translate(None, b"\r\n"))
         elif found["hex"]:
-            self._collect(bytes.fromhex(found["hex"].replace(b"\\'", b"").decode()))
+            self._buffer_bytes(bytes.fromhex(found["hex"].replace(b"\\'", b"").decode()))
         elif found["sign"] in {b"\\", b"{", b"}"}:
-            self._collect(found["sign"])
+            self._buffer_bytes(found["sign"])
         else:
             self._emit("")
             self._skipped = 0
@@ -385,7 +385,7 @@ class _RtfReader:
             case b"fcharset" if number in _PAGES:
                 self._pages[group.font] = _PAGES[number]
 
-    def _collect(self, data: bytes) -> None:
+    def _buffer_bytes(self, data: bytes) -> None:
         """Buffer bytes for decoding: a two-byte character may have only one byte in hex."""
         self._bytes += data[self._skipped :]
         self._skipped = max(0, self._skipped - len(data))
