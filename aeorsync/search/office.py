@@ -393,10 +393,10 @@ class _RtfReader:
     def _emit(self, text: str) -> None:
         """Append the buffered bytes to the line, followed by ``text``."""
         if self._group.is_seen and not self._group.is_deleted:
-            self.line += filter(None, (self._decoded() if self._bytes else "", text))
+            self.line += filter(None, (self._buffered_text() if self._bytes else "", text))
         self._bytes.clear()
 
-    def _decoded(self) -> str:
+    def _buffered_text(self) -> str:
         font = self._usual_font if self._group.font is None else self._group.font
         page = self._pages.get(font) or self._pages[None]
         with suppress(LookupError):
