@@ -150,7 +150,7 @@ class Search:
             raise UnavailableError(f"the search index cannot be read: {error}") from error
 
     @property
-    def indexed(self) -> float:
+    def indexed_fraction(self) -> float:
         """The fraction of files that are searchable. It is 1 only if no work remains."""
         if self._whole >= self._repository.head.seq:
             return 1.0
@@ -170,7 +170,7 @@ class Search:
         with suppress(UnavailableError):
             failures = self.read(_failures)
         is_begun = self._path.exists()
-        indexed = self.indexed if is_begun else 0.0
+        indexed = self.indexed_fraction if is_begun else 0.0
         return SearchState(
             state="waiting" if not is_begun else "ready" if indexed == 1 else "behind",
             indexed=indexed,
