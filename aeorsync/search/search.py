@@ -160,7 +160,7 @@ class Search:
         return min(0.99, int(100 * (counts.entries - counts.waiting) / max(1, total)) / 100)
 
     @property
-    def was_whole(self) -> bool:
+    def was_fully_indexed(self) -> bool:
         """Whether all paths and texts have been indexed at least once."""
         return self._follower.was_fully_indexed
 
@@ -207,7 +207,7 @@ class Search:
             self._counted = began
         if not has_more and self._follower.position is not None:
             self._whole = self._follower.position.seq
-        elif not self.was_whole:
+        elif not self.was_fully_indexed:
             self._whole = -1
         async with self._stepped:
             self._stepped.notify_all()
