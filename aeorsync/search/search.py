@@ -96,7 +96,7 @@ class Search:
         self._wanted = asyncio.Event()
         self._news: Listener[Committed] | None = None
         self._stepped = asyncio.Condition()
-        self._whole = -1
+        self._indexed_seq = -1
         """Sequence number of the last change that is fully indexed."""
         self._counted = 0.0
         self._problem: str | None = None
@@ -121,14 +121,14 @@ class Search:
         """
         timeout_s = CATCH_UP_TIMEOUT_S
         if not await bridge.run(self._path.exists):
-            timeout_s, self._whole = FIRST_S, -1
+            timeout_s, self._indexed_seq = FIRST_S, -1
             self._wanted.set()
             if self._news is not None:  # the index file was deleted
                 self._news.wake()
         seq = self._repository.head.seq
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), self._stepped:
-                await self._stepped.wait_for(lambda: self._whole >= seq or self._problem)
+                await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
         if self._problem and not self._follower.counts.entries:
             raise UnavailableError(f"the search indexer is not running: {self._problem}")
 
@@ -145,14 +145,14 @@ class Search:
                 database.remove(self._path)
                 text = "the search index was damaged; search again to rebuild it"
                 raise UnavailableError(text) from error
-            if self._whole < 0:
+            if self._indexed_seq < 0:
                 return None
             raise UnavailableError(f"the search index cannot be read: {error}") from error
 
     @property
     def indexed_fraction(self) -> float:
         """The fraction of files that are searchable. It is 1 only if no work remains."""
-        if self._whole >= self._repository.head.seq:
+        if self._indexed_seq >= self._repository.head.seq:
             return 1.0
         with self._repository.view() as view:
             total = view.count() - view.count_system()
@@ -206,9 +206,9 @@ class Search:
             await bridge.run(self._follower.count)
             self._counted = began
         if not has_more and self._follower.position is not None:
-            self._whole = self._follower.position.seq
+            self._indexed_seq = self._follower.position.seq
         elif not self.was_fully_indexed:
-            self._whole = -1
+            self._indexed_seq = -1
         async with self._stepped:
             self._stepped.notify_all()
         if has_more:
