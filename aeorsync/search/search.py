@@ -94,7 +94,7 @@ class Search:
         self._worker = Worker(self._path)
         self._follower = Follower(repository, self._worker, wall)
         self._wanted = asyncio.Event()
-        self._news: Listener[Committed] | None = None
+        self._listener: Listener[Committed] | None = None
         self._stepped = asyncio.Condition()
         self._indexed_seq = -1
         """Sequence number of the last change that is fully indexed."""
@@ -105,10 +105,10 @@ class Search:
         """Keep the index in sync with the tree, starting with the first search."""
         if not await bridge.run(self._path.exists):
             await self._wanted.wait()
-        with self._bus.listen(1) as self._news:
+        with self._bus.listen(1) as self._listener:
             while not self._worker.is_closed:
                 if not await self._step():
-                    await self._wait_for_changes(self._news)
+                    await self._wait_for_changes(self._listener)
 
     def close(self) -> None:
         """Stop indexing, even in the middle of a step."""
@@ -123,8 +123,8 @@ class Search:
         if not await bridge.run(self._path.exists):
             timeout_s, self._indexed_seq = FIRST_S, -1
             self._wanted.set()
-            if self._news is not None:  # the index file was deleted
-                self._news.wake()
+            if self._listener is not None:  # the index file was deleted
+                self._listener.wake()
         seq = self._repository.head.seq
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), self._stepped:
