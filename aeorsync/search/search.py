@@ -92,7 +92,7 @@ class Search:
         self._wall = wall
         self._path = folder / database.FILE_NAME
         self._worker = Worker(self._path)
-        self._follower = Follower(repository, self._worker, wall)
+        self._updater = Follower(repository, self._worker, wall)
         self._wanted = asyncio.Event()
         self._listener: Listener[Committed] | None = None
         self._stepped = asyncio.Condition()
@@ -129,7 +129,7 @@ class Search:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s), self._stepped:
                 await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
-        if self._problem and not self._follower.counts.entries:
+        if self._problem and not self._updater.counts.entries:
             raise UnavailableError(f"the search indexer is not running: {self._problem}")
 
     def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
@@ -156,17 +156,17 @@ class Search:
             return 1.0
         with self._repository.view() as view:
             total = view.count() - view.count_system()
-        counts = self._follower.counts
+        counts = self._updater.counts
         return min(0.99, int(100 * (counts.entries - counts.waiting) / max(1, total)) / 100)
 
     @property
     def was_fully_indexed(self) -> bool:
         """Whether all paths and texts have been indexed at least once."""
-        return self._follower.was_fully_indexed
+        return self._updater.was_fully_indexed
 
     def state(self) -> SearchState:
         """Return the status of the index. Blocking."""
-        counts, failures = self._follower.counts, None
+        counts, failures = self._updater.counts, None
         with suppress(UnavailableError):
             failures = self.read(_failures)
         is_begun = self._path.exists()
@@ -192,7 +192,7 @@ class Search:
             return True
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:
-            has_more = await bridge.run(self._follower.step)
+            has_more = await bridge.run(self._updater.step)
         except LostWorkerError as error:
             if self._worker.is_closed:
                 return False
@@ -203,10 +203,10 @@ class Search:
         self._problem = None
         took = self._wall.monotonic() - began
         if not has_more or began >= self._counted + _COUNT_S:
-            await bridge.run(self._follower.count)
+            await bridge.run(self._updater.count)
             self._counted = began
-        if not has_more and self._follower.position is not None:
-            self._indexed_seq = self._follower.position.seq
+        if not has_more and self._updater.position is not None:
+            self._indexed_seq = self._updater.position.seq
         elif not self.was_fully_indexed:
             self._indexed_seq = -1
         async with self._stepped:

@@ -54,7 +54,7 @@ async def test_indexing_pauses_only_under_heavy_write_load(
 
     put(kept.repository, "/before", b"x")
     found = made(kept, tmp_path)
-    real, found._follower.step = found._follower.step, step  # type: ignore[method-assign]
+    real, found._updater.step = found._updater.step, step  # type: ignore[method-assign]
     await found._step()
     found.close()
     assert (pauses.pop() > 0) == (writes > 0)
