@@ -111,7 +111,7 @@ class Finder:
     def __init__(self, index: sqlite3.Connection, query: SearchQuery) -> None:
         self._index = index
         self._query = query
-        self._in_names = [word.in_names() for word in query.words]
+        self._in_names = [word.name_pattern() for word in query.words]
         self._in_texts = [word.in_texts() for word in query.words]
         self._hints = _join_with_and(hints(query.folder, query.access))
 

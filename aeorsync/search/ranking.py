@@ -72,7 +72,7 @@ def has_all(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
 def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
     """Return a name as a snippet, with the positions of its matches."""
     shown = normalize_text(name)
-    patterns = [word.in_names() for word in words]
+    patterns = [word.name_pattern() for word in words]
     return Snippet(shown, _match_spans(fold(shown), patterns))
 
 

@@ -193,7 +193,7 @@ class Word(msgspec.Struct, frozen=True):
     form: Literal["word", "start", "phrase"] = "word"
 
     def name_query(self) -> str:
-        """Return the index expression for candidate names, which `in_names` then verifies."""
+        """Return the index expression for candidate names, which `name_pattern` then verifies."""
         text = self.text.replace(" ", "_")
         text = f"{'_' * self._begins_name}{text}{'_' * self._ends_name}"
         # For a single word, non-overlapping n-grams suffice because names are verified afterwards.
@@ -207,7 +207,7 @@ class Word(msgspec.Struct, frozen=True):
         """Return the index expression for texts that contain the term."""
         return f'"{separate_words(self.text)}"{" *" if self.form == "start" else ""}'
 
-    def in_names(self) -> re.Pattern[str]:
+    def name_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded names."""
         words = self.text.split()
         return _pattern(words, " +", begins=self._begins_name, ends=self._ends_name)

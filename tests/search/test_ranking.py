@@ -19,7 +19,7 @@ from aeorsync.search.words import fold, normalize_text, parse_query, separate_wo
 
 
 def score(name: str, words: str) -> float | None:
-    return name_score(name, [word.in_names() for word in parse_query(words)])
+    return name_score(name, [word.name_pattern() for word in parse_query(words)])
 
 
 def test_whole_words_are_worth_more_than_parts() -> None:

@@ -89,7 +89,7 @@ def has(name: str, word: Word) -> bool:
     """Whether the index and the pattern both find a word in a name."""
     tokens = set(name_tokens(name.encode()).split())
     wanted = set(word.name_query().split('"')[1::2])
-    is_found = word.in_names().search(fold_name(name)) is not None
+    is_found = word.name_pattern().search(fold_name(name)) is not None
     assert wanted <= tokens or not is_found, "the index would hide it"
     return is_found
 
