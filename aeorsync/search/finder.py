@@ -112,7 +112,7 @@ class Finder:
         self._index = index
         self._query = query
         self._in_names = [word.name_pattern() for word in query.words]
-        self._in_texts = [word.in_texts() for word in query.words]
+        self._in_texts = [word.text_pattern() for word in query.words]
         self._hints = _join_with_and(hints(query.folder, query.access))
 
     def find_page(

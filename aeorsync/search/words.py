@@ -212,7 +212,7 @@ class Word(msgspec.Struct, frozen=True):
         words = self.text.split()
         return _pattern(words, " +", begins=self._begins_name, ends=self._ends_name)
 
-    def in_texts(self) -> re.Pattern[str]:
+    def text_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
         words = separate_words(self.text).split()
         ends = self.form != "start" and not _SINGLE_CHAR_TOKEN.match(words[-1])

@@ -37,14 +37,14 @@ def test_whole_words_are_worth_more_than_parts() -> None:
 
 
 def test_text_score_increases_with_word_frequency() -> None:
-    patterns = [word.in_texts() for word in parse_query("report")]
+    patterns = [word.text_pattern() for word in parse_query("report")]
     scores = [text_score("report " * times, patterns) for times in range(10)]
     assert scores == sorted(scores)
     assert 0 < scores[0] < scores[-1] < 0.75
 
 
 def marked(text: str, words: str) -> list[str]:
-    found = text_snippet(normalize_text(text), [word.in_texts() for word in parse_query(words)])
+    found = text_snippet(normalize_text(text), [word.text_pattern() for word in parse_query(words)])
     assert len(found.text) <= MAX_SNIPPET_CHARS
     assert "\n" not in found.text
     return [found.text[start : start + length] for start, length in found.places]
@@ -60,7 +60,7 @@ def test_a_snippet_is_cut_around_the_first_match() -> None:
 
 def test_snippet_collapses_whitespace_and_ends_at_a_word_boundary() -> None:
     text = "before\n\n\t\n" * 50 + "The    Annual\r\n\r\n\t\tReport" + "\n   \n after" * 500
-    found = text_snippet(text, [parse_query("annual")[0].in_texts()])
+    found = text_snippet(text, [parse_query("annual")[0].text_pattern()])
     assert "The Annual Report after after" in found.text
     assert found.text.endswith(" after")
     assert "  " not in found.text
@@ -83,7 +83,7 @@ def test_match_positions_are_within_the_text(text: str, words: str) -> None:
         question = parse_query(words)
     except Exception:  # noqa: BLE001  # no words
         return
-    found = text_snippet(normalize_text(text), [word.in_texts() for word in question])
+    found = text_snippet(normalize_text(text), [word.text_pattern() for word in question])
     end = 0
     for start, length in found.places:
         assert end <= start < start + length <= len(found.text)
@@ -111,4 +111,4 @@ def test_a_text_has_the_words_that_the_index_finds_in_it(text: str, asked: str) 
     query = " AND ".join(word.text_query() for word in words)
     found = index.execute("SELECT 1 FROM words WHERE words MATCH ?", (query,)).fetchall()
     index.close()
-    assert bool(found) == has_all(kept, [word.in_texts() for word in words])
+    assert bool(found) == has_all(kept, [word.text_pattern() for word in words])

@@ -167,7 +167,7 @@ def test_every_part_of_a_name_finds_it(name: str, data: st.DataObject) -> None:
 )
 def test_a_text_is_searched_by_whole_words(text: str, word: str, *, is_there: bool) -> None:
     [one] = parse_query(word)
-    found = one.in_texts().search(fold(normalize_text(text)))
+    found = one.text_pattern().search(fold(normalize_text(text)))
     assert (found is not None) == is_there
     # The index sees the same words in the same order.
     tokens = f" {' '.join(separate_words(fold(normalize_text(text))).split())} "
