@@ -195,7 +195,7 @@ class Word(msgspec.Struct, frozen=True):
     def name_query(self) -> str:
         """Return the index expression for candidate names, which `name_pattern` then verifies."""
         text = self.text.replace(" ", "_")
-        text = f"{'_' * self._begins_name}{text}{'_' * self._ends_name}"
+        text = f"{'_' * self._must_start_word}{text}{'_' * self._ends_name}"
         # For a single word, non-overlapping n-grams suffice because names are verified afterwards.
         # For several words, overlapping n-grams check that the words are adjacent.
         step = 1 if "_" in text else 3
@@ -210,7 +210,7 @@ class Word(msgspec.Struct, frozen=True):
     def name_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded names."""
         words = self.text.split()
-        return _pattern(words, " +", begins=self._begins_name, ends=self._ends_name)
+        return _pattern(words, " +", begins=self._must_start_word, ends=self._ends_name)
 
     def text_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
@@ -219,7 +219,7 @@ class Word(msgspec.Struct, frozen=True):
         return _pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
 
     @property
-    def _begins_name(self) -> bool:
+    def _must_start_word(self) -> bool:
         """Whether the term must start a word. A single letter would match most names."""
         return (self.form == "phrase" or len(self.text) == 1) and not _SINGLE_CHAR_TOKEN.match(
             self.text
