@@ -195,7 +195,7 @@ class Word(msgspec.Struct, frozen=True):
     def name_query(self) -> str:
         """Return the index expression for candidate names, which `name_pattern` then verifies."""
         text = self.text.replace(" ", "_")
-        text = f"{'_' * self._must_start_word}{text}{'_' * self._ends_name}"
+        text = f"{'_' * self._must_start_word}{text}{'_' * self._must_end_word}"
         # For a single word, non-overlapping n-grams suffice because names are verified afterwards.
         # For several words, overlapping n-grams check that the words are adjacent.
         step = 1 if "_" in text else 3
@@ -210,7 +210,7 @@ class Word(msgspec.Struct, frozen=True):
     def name_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded names."""
         words = self.text.split()
-        return _pattern(words, " +", begins=self._must_start_word, ends=self._ends_name)
+        return _pattern(words, " +", begins=self._must_start_word, ends=self._must_end_word)
 
     def text_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
@@ -226,7 +226,7 @@ class Word(msgspec.Struct, frozen=True):
         )
 
     @property
-    def _ends_name(self) -> bool:
+    def _must_end_word(self) -> bool:
         return self.form == "phrase" and not _SINGLE_CHAR_TOKEN.match(self.text[-1])
 
 
