@@ -63,7 +63,7 @@ class Worker:
         after a disk error, in which case nothing was changed.
         """
         with self._lock:
-            process = self._running()
+            process = self._get_or_start_process()
             try:
                 response = _exchange(process, frame((name, arguments, work_s)), timeout_s)
             except OSError as error:
@@ -122,7 +122,7 @@ class Worker:
             self.stop()
             self._file = None
 
-    def _running(self) -> subprocess.Popen[bytes]:
+    def _get_or_start_process(self) -> subprocess.Popen[bytes]:
         if self.is_closed:
             raise LostWorkerError("this node is shutting down")
         if self._process is None:
