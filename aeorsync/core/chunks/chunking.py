@@ -24,7 +24,7 @@ MAX_CHUNK = 256 * 1024
 
 
 @cache
-def _cutter() -> "FastCDC":
+def _get_chunker() -> "FastCDC":
     from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_CHUNK)
@@ -37,7 +37,7 @@ class Chunking:
 
     def lengths(self, data: Buffer) -> Iterator[int]:
         """Yield the lengths of the parts into which some bytes are cut."""
-        return (part.length for part in _cutter().cut_buf(data))
+        return (part.length for part in _get_chunker().cut_buf(data))
 
     def to_chunk(self, part: bytes | memoryview) -> bytes | memoryview:
         """Return the chunk that holds a part of a file."""
