@@ -27,7 +27,7 @@ MAX_BASES: Final = 4
 Reference = tuple[bytes, int]
 """A chunk id and the number of file bytes that the chunk covers."""
 _Span = tuple[bytes, int, int]
-_high: Final = itemgetter(2)
+_span_end: Final = itemgetter(2)
 
 
 def find_replaced(
@@ -89,7 +89,7 @@ def _old_chunk_spans(
 
 def _overlapping_chunks(spans: Sequence[_Span], start: int, stop: int) -> Iterator[bytes]:
     """Yield the chunks that overlap the range from ``start`` to ``stop``; ``spans`` ascend."""
-    first = bisect_right(spans, start, key=_high)
+    first = bisect_right(spans, start, key=_span_end)
     for name, low, _ in spans[first : first + MAX_BASES]:
         if low >= stop:
             return
