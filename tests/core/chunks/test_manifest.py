@@ -6,7 +6,7 @@ from itertools import accumulate
 import pytest
 
 from aeorsync.core.chunks.manifest import (
-    DENSITY,
+    MIN_AVERAGE_CHUNK,
     INLINE,
     SLACK,
     ReferenceList,
@@ -59,13 +59,13 @@ def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
     return Content(b"h" * 32, sum(size for _, size in pairs), depth, refs), shelf
 
 
-def some(count: int, seed: int = 0, least: int = DENSITY) -> Pairs:
+def some(count: int, seed: int = 0, least: int = MIN_AVERAGE_CHUNK) -> Pairs:
     source = random.Random(seed)
     return [(source.randbytes(32), source.randint(least, least + 999)) for _ in range(count)]
 
 
 def test_crafted_ids_make_no_long_piece() -> None:
-    content, shelf = build([(bytes(31) + b"\xff", DENSITY)] * 5000)
+    content, shelf = build([(bytes(31) + b"\xff", MIN_AVERAGE_CHUNK)] * 5000)
     assert max(map(len, shelf.values())) <= 128 * 40
     assert sum(1 for _ in data_references(content, shelf.__getitem__)) == 5000
 
@@ -117,6 +117,6 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
 
 
 def test_a_file_as_finely_cut_as_the_rule_allows_is_read() -> None:
-    pairs = some(SLACK, least=1) + [(bytes(32), DENSITY)] * 1000
+    pairs = some(SLACK, least=1) + [(bytes(32), MIN_AVERAGE_CHUNK)] * 1000
     content, shelf = build(pairs)
     assert sum(1 for _ in data_references(content, shelf.__getitem__)) == len(pairs)
