@@ -19,7 +19,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.core import modes
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, SLACK, ReferenceList
+from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceList
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.merge import visible_versions
@@ -177,7 +177,7 @@ def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content
     Raises:
         CorruptError: A chunk is missing or damaged, or the chunks do not add up to the size.
     """
-    if len(ids) > size // MIN_AVERAGE_CHUNK + SLACK:
+    if len(ids) > size // MIN_AVERAGE_CHUNK + MAX_EXTRA_CHUNKS:
         raise CorruptError("the file is cut into more chunks than any file needs")
 
     def store(name: bytes, body: bytes) -> None:

@@ -18,7 +18,7 @@ Every list made here keeps these rules, and lists from peers are checked for the
 
 1. A piece has 1 to 128 references, and covers exactly the bytes its parent states.
 2. No reference covers zero bytes.
-3. From any data chunk on, N bytes lie in at most N / `MIN_AVERAGE_CHUNK` + `SLACK` chunks. Our own chunks
+3. From any data chunk on, N bytes lie in at most N / `MIN_AVERAGE_CHUNK` + `MAX_EXTRA_CHUNKS` chunks. Our own chunks
    have 64 KiB or more, but for the last. Without this rule a few pieces that name each other over
    and over would make a file of billions of chunks.
 """
@@ -34,7 +34,7 @@ INLINE = 32
 """References an entry keeps inline before a manifest is made."""
 MIN_AVERAGE_CHUNK = 1024
 """Minimum average number of file bytes that a data chunk covers."""
-SLACK = 64
+MAX_EXTRA_CHUNKS = 64
 """Number of data chunks that a file may have beyond the `MIN_AVERAGE_CHUNK` limit."""
 _PIECE_MAX = 128
 _CUT_MASK = 0x1F
@@ -103,7 +103,7 @@ def data_references(
     found = _descend(content.refs, content.depth, 0, (start, end), read)
     for count, (offset, name, size) in enumerate(found, 1):
         first = offset if first is None else first
-        if count > (offset + size - first) // MIN_AVERAGE_CHUNK + SLACK:
+        if count > (offset + size - first) // MIN_AVERAGE_CHUNK + MAX_EXTRA_CHUNKS:
             raise CorruptError("the file is split into too many chunks for its size")
         yield offset, name, size
 

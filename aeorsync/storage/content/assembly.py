@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, SLACK, ReferenceList
+from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceList
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError
@@ -129,7 +129,7 @@ def _build_manifest(
         # `core.chunks.manifest` limits the number of chunks in any consecutive run. This is the
         # largest excess of a run that ends here. A run with a negative excess is dropped.
         excess = max(excess, 0) + MIN_AVERAGE_CHUNK - size
-        if excess > SLACK * MIN_AVERAGE_CHUNK:
+        if excess > MAX_EXTRA_CHUNKS * MIN_AVERAGE_CHUNK:
             raise refusal(plan.path, "the file is split into too many chunks for its size")
         references.add(name, size)
     if plan.size not in (None, total):

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.chunks.manifest import (
     MIN_AVERAGE_CHUNK,
     INLINE,
-    SLACK,
+    MAX_EXTRA_CHUNKS,
     ReferenceList,
     check_piece,
     data_references,
@@ -111,12 +111,12 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
     with pytest.raises(CorruptError, match="more chunks"):
         found.extend(data_references(content, shelf.__getitem__))
     assert sorted(pieces(content, shelf.__getitem__)) == sorted(shelf)  # each is listed once
-    assert sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + SLACK)) == SLACK
+    assert sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + MAX_EXTRA_CHUNKS)) == MAX_EXTRA_CHUNKS
     with pytest.raises(CorruptError, match="more chunks"):
-        list(data_references(content, shelf.__getitem__, 10, 11 + SLACK))
+        list(data_references(content, shelf.__getitem__, 10, 11 + MAX_EXTRA_CHUNKS))
 
 
 def test_a_file_as_finely_cut_as_the_rule_allows_is_read() -> None:
-    pairs = some(SLACK, least=1) + [(bytes(32), MIN_AVERAGE_CHUNK)] * 1000
+    pairs = some(MAX_EXTRA_CHUNKS, least=1) + [(bytes(32), MIN_AVERAGE_CHUNK)] * 1000
     content, shelf = build(pairs)
     assert sum(1 for _ in data_references(content, shelf.__getitem__)) == len(pairs)
