@@ -63,7 +63,7 @@ def tree_nodes(node: Repository, root: bytes) -> set[bytes]:
 
 def put_with_manifest(node: Repository, path: str, data: bytes) -> None:
     """Write a small file with a manifest chunk, as very large files are written."""
-    with patch.object(manifest, "INLINE", 2):
+    with patch.object(manifest, "MAX_INLINE_REFS", 2):
         put_large(node, path, data)
     assert winner(node, path).content.depth == 1
 

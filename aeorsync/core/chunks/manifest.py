@@ -1,6 +1,6 @@
 """Stores long reference lists as chunks of their own.
 
-A file's chunk list is kept inline while it has at most `INLINE` references. A longer list is cut
+A file's chunk list is kept inline while it has at most `MAX_INLINE_REFS` references. A longer list is cut
 into *pieces*; each piece is stored like any chunk, and the entry keeps references to the pieces.
 Repeated until the list is short, this gives a shallow tree (`Content.depth` levels):
 
@@ -30,7 +30,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Content, pack_references, references
 from aeorsync.errors import CorruptError
 
-INLINE = 32
+MAX_INLINE_REFS = 32
 """References an entry keeps inline before a manifest is made."""
 MIN_AVERAGE_CHUNK = 1024
 """Minimum average number of file bytes that a data chunk covers."""
@@ -76,7 +76,7 @@ class ReferenceList:
         if depth + 1 < len(self._levels):
             if len(level) == _PIECE_MAX or not chunk[-1] & _CUT_MASK:
                 self._close_piece(depth)
-        elif len(level) > INLINE:
+        elif len(level) > MAX_INLINE_REFS:
             # The list no longer fits inline. Split it from the start and add a level above it.
             self._levels[depth:] = [], []
             for reference in level:

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.chunks.manifest import (
     MIN_AVERAGE_CHUNK,
-    INLINE,
+    MAX_INLINE_REFS,
     MAX_EXTRA_CHUNKS,
     ReferenceList,
     check_piece,
@@ -21,11 +21,11 @@ from aeorsync.errors import CorruptError
 Pairs = list[tuple[bytes, int]]
 
 
-@pytest.mark.parametrize("count", [0, 1, INLINE, INLINE + 1, 129, 700, 3000, 9000])
+@pytest.mark.parametrize("count", [0, 1, MAX_INLINE_REFS, MAX_INLINE_REFS + 1, 129, 700, 3000, 9000])
 def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(count: int) -> None:
     content, shelf = build(pairs := some(count, seed=count))
-    assert (content.depth == 0) == (shelf == {}) == (count <= INLINE)
-    assert (content.depth <= MAX_DEPTH, len(content.refs) <= INLINE * 40) == (True, True)
+    assert (content.depth == 0) == (shelf == {}) == (count <= MAX_INLINE_REFS)
+    assert (content.depth <= MAX_DEPTH, len(content.refs) <= MAX_INLINE_REFS * 40) == (True, True)
     assert set(pieces(content, shelf.__getitem__)) == set(shelf)
     offsets = list(accumulate((size for _, size in pairs), initial=0))
     placed = [(at, *pair) for at, pair in zip(offsets, pairs, strict=False)]

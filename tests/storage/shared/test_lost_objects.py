@@ -59,7 +59,7 @@ def world(tmp_path: Path, place: Place) -> World:
     return World(place, tmp_path)
 
 
-@patch.object(manifest, "INLINE", 2)  # the list of its chunks is a chunk, too
+@patch.object(manifest, "MAX_INLINE_REFS", 2)  # the list of its chunks is a chunk, too
 def save(repository: Repository, body: bytes = FILM) -> None:
     """Upload and commit ``/film`` as the API does."""
     upload = repository.begin_upload()
