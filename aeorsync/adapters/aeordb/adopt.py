@@ -19,7 +19,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.core import modes
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceList
+from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceListBuilder
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.merge import visible_versions
@@ -184,7 +184,7 @@ def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content
         repository.receive([pack(name, body)])
 
     whole, total = hasher(), 0
-    references = ReferenceList(store)
+    references = ReferenceListBuilder(store)
     for name in ids:
         data = repository.plain_chunk(name)
         whole.update(data)

@@ -43,7 +43,7 @@ ReadChunk: TypeAlias = Callable[[bytes], bytes]
 """Returns the plain bytes of a chunk by its id, and raises if the chunk is missing."""
 
 
-class ReferenceList:
+class ReferenceListBuilder:
     """Builds the reference list of one file in bounded memory.
 
     A piece is passed to ``store`` once the list is certain to need it. A short list therefore

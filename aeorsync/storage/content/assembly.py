@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceList
+from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceListBuilder
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError
@@ -119,7 +119,7 @@ def _build_manifest(
     missing = [name for name in dict.fromkeys(plan.chunks) if name not in sizes]
     if missing:
         raise missing_chunks_error(plan.path, missing)
-    references = ReferenceList(made.__setitem__)
+    references = ReferenceListBuilder(made.__setitem__)
     total = excess = 0
     for name in plan.chunks:
         size = sizes[name]

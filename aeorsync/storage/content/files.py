@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.chunks.manifest import (
-    ReferenceList,
+    ReferenceListBuilder,
     check_piece,
     check_references,
     data_references,
@@ -71,7 +71,7 @@ class Upload:
         self._ended = ended
         self._chunker = Chunker()
         self._whole = hasher()
-        self._references = ReferenceList(self._add)
+        self._references = ReferenceListBuilder(self._add)
         self._waiting: list[StoredChunk] = []
         self.size = 0
 

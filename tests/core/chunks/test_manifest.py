@@ -9,7 +9,7 @@ from aeorsync.core.chunks.manifest import (
     MIN_AVERAGE_CHUNK,
     MAX_INLINE_REFS,
     MAX_EXTRA_CHUNKS,
-    ReferenceList,
+    ReferenceListBuilder,
     check_piece,
     data_references,
     pieces,
@@ -52,7 +52,7 @@ def test_a_changed_chunk_changes_few_pieces() -> None:
 
 def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
     shelf: dict[bytes, bytes] = {}
-    listing = ReferenceList(shelf.__setitem__)
+    listing = ReferenceListBuilder(shelf.__setitem__)
     for name, size in pairs:
         listing.add(name, size)
     depth, refs = listing.finish()

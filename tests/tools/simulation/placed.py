@@ -30,7 +30,7 @@ from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.chunks import manifest
-from aeorsync.core.chunks.manifest import ReferenceList
+from aeorsync.core.chunks.manifest import ReferenceListBuilder
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key, parse, to_key
@@ -357,7 +357,7 @@ class Placed(Small):
         if data[-1] % 2:
             return super().take_in(node, data)
         pieces: dict[bytes, bytes] = {}
-        found = ReferenceList(pieces.__setitem__)
+        found = ReferenceListBuilder(pieces.__setitem__)
         for part in (data[:4], data[4:]):
             pieces[chunk_id(part)] = part
             found.add(chunk_id(part), len(part))
