@@ -25,7 +25,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.chunks.manifest import pieces
+from aeorsync.core.chunks.manifest import manifest_piece_ids
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Kind, decode_entry
@@ -174,7 +174,7 @@ def file_chunk_ids(repository: Repository, content: Content) -> Iterator[bytes]:
     Chunks that only a missing piece lists are left out, since they cannot be known.
     """
     with suppress(CorruptError):
-        yield from pieces(content, lambda name: bytes(repository.plain_chunk(name)))
+        yield from manifest_piece_ids(content, lambda name: bytes(repository.plain_chunk(name)))
     with suppress(CorruptError):
         yield from (name for _, name, _ in repository.references(content))
 

@@ -108,7 +108,7 @@ def data_references(
         yield offset, name, size
 
 
-def pieces(content: Content, read: ReadChunk) -> Iterator[bytes]:
+def manifest_piece_ids(content: Content, read: ReadChunk) -> Iterator[bytes]:
     """Yield the ids of all manifest pieces below ``content``, parents before children.
 
     A piece that a level names several times is yielded once for that level.

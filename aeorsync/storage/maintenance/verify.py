@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from aeorsync.core.chunks.manifest import pieces
+from aeorsync.core.chunks.manifest import manifest_piece_ids
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse_key
@@ -339,7 +339,7 @@ class _VerificationRun:
         """Return the ids of a file's chunks, as far as its manifest can be read."""
         needed = {name for name, _ in references(content.refs)}
         with suppress(CorruptError):
-            needed.update(pieces(content, self._reader.piece))
+            needed.update(manifest_piece_ids(content, self._reader.piece))
         with suppress(CorruptError):
             needed.update(name for _, name, _ in self._reader.references(content))
         return needed

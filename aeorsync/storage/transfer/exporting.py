@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 
-from aeorsync.core.chunks.manifest import data_references, pieces
+from aeorsync.core.chunks.manifest import data_references, manifest_piece_ids
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
@@ -257,7 +257,7 @@ class _ExportSource:
                 self.borrow([name])
             return bytes(unpack(self._chunk(key, name, is_placed=is_placed)))
 
-        yield from pieces(content, piece)
+        yield from manifest_piece_ids(content, piece)
         yield from (name for _, name, _ in data_references(content, piece))
 
 

@@ -12,7 +12,7 @@ from aeorsync.core.chunks.manifest import (
     ReferenceListBuilder,
     check_piece,
     data_references,
-    pieces,
+    manifest_piece_ids,
 )
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import MAX_DEPTH, Content, pack_references
@@ -26,7 +26,7 @@ def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(c
     content, shelf = build(pairs := some(count, seed=count))
     assert (content.depth == 0) == (shelf == {}) == (count <= MAX_INLINE_REFS)
     assert (content.depth <= MAX_DEPTH, len(content.refs) <= MAX_INLINE_REFS * 40) == (True, True)
-    assert set(pieces(content, shelf.__getitem__)) == set(shelf)
+    assert set(manifest_piece_ids(content, shelf.__getitem__)) == set(shelf)
     offsets = list(accumulate((size for _, size in pairs), initial=0))
     placed = [(at, *pair) for at, pair in zip(offsets, pairs, strict=False)]
     assert list(data_references(content, shelf.__getitem__)) == placed
@@ -110,7 +110,7 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
     found: list[tuple[int, bytes, int]] = []
     with pytest.raises(CorruptError, match="more chunks"):
         found.extend(data_references(content, shelf.__getitem__))
-    assert sorted(pieces(content, shelf.__getitem__)) == sorted(shelf)  # each is listed once
+    assert sorted(manifest_piece_ids(content, shelf.__getitem__)) == sorted(shelf)  # each is listed once
     assert sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + MAX_EXTRA_CHUNKS)) == MAX_EXTRA_CHUNKS
     with pytest.raises(CorruptError, match="more chunks"):
         list(data_references(content, shelf.__getitem__, 10, 11 + MAX_EXTRA_CHUNKS))
