@@ -100,7 +100,7 @@ def data_references(
     """
     end = content.size if stop is None else stop
     first = None
-    found = _descend(content.refs, content.depth, 0, (start, end), read)
+    found = _walk_references(content.refs, content.depth, 0, (start, end), read)
     for count, (offset, name, size) in enumerate(found, 1):
         first = offset if first is None else first
         if count > (offset + size - first) // MIN_AVERAGE_CHUNK + MAX_EXTRA_CHUNKS:
@@ -131,7 +131,7 @@ def _piece_ids(
             yield from _piece_ids(check_piece(read(name), size), depth - 1, read, seen)
 
 
-def _descend(
+def _walk_references(
     refs: bytes, depth: int, offset: int, wanted: tuple[int, int], read: ReadChunk
 ) -> Iterator[tuple[int, bytes, int]]:
     start, stop = wanted
@@ -141,7 +141,7 @@ def _descend(
         if offset + size > start:
             if depth:
                 below = check_piece(read(name), size)
-                yield from _descend(below, depth - 1, offset, wanted, read)
+                yield from _walk_references(below, depth - 1, offset, wanted, read)
             else:
                 yield offset, name, size
         offset += size
