@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from aeorsync.core.chunks.delta_bases import MAX_BASES
-from aeorsync.core.chunks.signature import check_parts
+from aeorsync.core.chunks.signature import check_signature
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import BadRequestError
 from aeorsync.wire import framing
@@ -123,7 +123,7 @@ def parse_parts(payload: bytes) -> tuple[bytes, bytes]:
     """Return the id and the parts in the payload of a PARTS frame."""
     if len(payload) < HASH_SIZE:
         raise BadRequestError("A parts frame is too short.")
-    return payload[:HASH_SIZE], check_parts(payload[HASH_SIZE:])
+    return payload[:HASH_SIZE], check_signature(payload[HASH_SIZE:])
 
 
 def encode_recipe(recipe: Delta) -> bytes:

@@ -45,7 +45,7 @@ def chunk_signature(plain: bytes | memoryview) -> bytes:
     return b"".join(_PART.pack(size, mark) for _, size, mark in _iter_hashed_parts(plain))
 
 
-def check_parts(signatures: bytes) -> bytes:
+def check_signature(signatures: bytes) -> bytes:
     """Validate and return a chunk signature received from another node or client."""
     if len(signatures) % _PART.size:
         raise BadRequestError("the chunk signature is truncated")

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.signature import apply_delta, check_parts, chunk_signature, encode_delta
+from aeorsync.core.chunks.signature import apply_delta, check_signature, chunk_signature, encode_delta
 from aeorsync.errors import BadRequestError
 
 OLD = Random(1).randbytes(120_000)
@@ -55,7 +55,7 @@ def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
     assert len(PARTS) % 10 == 0
     assert chunk_signature(b"") == b""
     with pytest.raises(BadRequestError):
-        check_parts(PARTS[:-1])
+        check_signature(PARTS[:-1])
 
 
 @pytest.mark.parametrize(
