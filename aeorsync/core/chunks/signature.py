@@ -71,11 +71,11 @@ def encode_delta(plain: bytes, signatures: Sequence[bytes]) -> bytes:
         if found is None:
             continue
         if start != done or found != copy_start + length:
-            steps += (*_copy(copy_start, length), *_encode_literal(plain[done:start]))
+            steps += (*_encode_copy(copy_start, length), *_encode_literal(plain[done:start]))
             copy_start, length = found, 0
         length += size
         done = start + size
-    steps += (*_copy(copy_start, length), *_encode_literal(plain[done:]))
+    steps += (*_encode_copy(copy_start, length), *_encode_literal(plain[done:]))
     return b"".join(steps)
 
 
@@ -111,7 +111,7 @@ def apply_delta(steps: bytes, old: bytes, size: int) -> bytes:
     return bytes(made)
 
 
-def _copy(copy_start: int, length: int) -> tuple[bytes, ...]:
+def _encode_copy(copy_start: int, length: int) -> tuple[bytes, ...]:
     return (_COPY.pack(copy_start, length),) if length else ()
 
 
