@@ -30,7 +30,7 @@ MARK_SIZE: Final = 8
 _PART: Final = struct.Struct(">H8s")
 _WORD: Final = struct.Struct(">I")
 _COPY: Final = struct.Struct(">II")
-_NEW: Final = 1 << 31
+_LITERAL_FLAG: Final = 1 << 31
 
 
 @cache
@@ -92,9 +92,9 @@ def apply_delta(steps: bytes, old: bytes, size: int) -> bytes:
     while at + _WORD.size <= len(steps):
         (word,) = _WORD.unpack_from(steps, at)
         at += _WORD.size
-        if word & _NEW:
-            piece = steps[at : at + (word ^ _NEW)]
-            at += word ^ _NEW
+        if word & _LITERAL_FLAG:
+            piece = steps[at : at + (word ^ _LITERAL_FLAG)]
+            at += word ^ _LITERAL_FLAG
         elif at + _WORD.size <= len(steps):
             (length,) = _WORD.unpack_from(steps, at)
             at += _WORD.size
@@ -116,7 +116,7 @@ def _encode_copy(copy_start: int, length: int) -> tuple[bytes, ...]:
 
 
 def _encode_literal(data: bytes) -> tuple[bytes, ...]:
-    return (_WORD.pack(_NEW | len(data)), data) if data else ()
+    return (_WORD.pack(_LITERAL_FLAG | len(data)), data) if data else ()
 
 
 def _iter_hashed_parts(plain: bytes | memoryview) -> Iterator[tuple[int, int, bytes]]:
