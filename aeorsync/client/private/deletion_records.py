@@ -15,7 +15,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout, seals
-from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
+from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.core.private.seals import Deletions, History, Marked
 from aeorsync.errors import ForgedError
 from aeorsync.moved import add_released_names
@@ -25,7 +25,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
 
 _COMPACT_THRESHOLD: Final = 100
-_SMALL_RECORD_SIZE: Final = MAX_PLAIN // 4
+_SMALL_RECORD_SIZE: Final = MAX_PLAINTEXT // 4
 
 
 class RecordChanges(NamedTuple):

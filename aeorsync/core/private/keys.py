@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 FORMAT: Final = 1
 CONTEXT: Final = f"aeorsync private {FORMAT}"
 KEY_SIZE: Final = 32
-MAX_PLAIN: Final = 63 * 4096 - 4
+MAX_PLAINTEXT: Final = 63 * 4096 - 4
 """Maximum plaintext bytes in a piece that still fits in a chunk once padded and encrypted."""
 PIECE_HEAD: Final = 28
 """Bytes of a piece before its box."""
@@ -67,7 +67,7 @@ class FolderKey(Chunking):
     as ``a/b``. The path of the folder itself is the empty string.
     """
 
-    longest = MAX_PLAIN
+    longest = MAX_PLAINTEXT
 
     def __init__(self, secret: bytes) -> None:
         self.secret = secret
@@ -88,7 +88,7 @@ class FolderKey(Chunking):
     # Pieces
 
     def encrypt(self, use: Use, plain: Buffer) -> bytes:
-        """Return the piece that holds at most `MAX_PLAIN` bytes."""
+        """Return the piece that holds at most `MAX_PLAINTEXT` bytes."""
         size = len(plain)
         body = b"".join((size.to_bytes(4, "big"), plain, bytes(padded_size(size + 4) - size - 4)))
         nonce = blake3(body, key=self._nonces[use]).digest(24)
@@ -105,7 +105,7 @@ class FolderKey(Chunking):
             body = crypto_aead_xchacha20poly1305_ietf_decrypt(box, None, nonce, self._boxes[use])
             held = body[4 : 4 + int.from_bytes(body[1:4], "big")]
             if body[0] == _ZSTD:
-                return zstandard.ZstdDecompressor().stream_reader(held).read(MAX_PLAIN)
+                return zstandard.ZstdDecompressor().stream_reader(held).read(MAX_PLAINTEXT)
         except (CryptoError, ValueError, IndexError, zstandard.ZstdError) as error:
             raise ForgedError("it was written or changed without the key") from error
         if body[0] != _PLAIN:
@@ -133,7 +133,7 @@ class FolderKey(Chunking):
         from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
 
         seed = int.from_bytes(self._derive("cuts", 8), "big") >> 1  # it takes 63 bits
-        cutter = FastCDC(AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_PLAIN, seed=seed)
+        cutter = FastCDC(AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_PLAINTEXT, seed=seed)
         stream = self._derive("bytes", 8 * 256)
         ranked = sorted((stream[8 * byte : 8 * byte + 8], byte) for byte in range(256))
         return cutter, bytes(byte for _, byte in ranked)

@@ -19,7 +19,7 @@ from typing import Annotated, Final, Literal, NamedTuple, TypeAlias
 import msgspec
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
+from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.errors import DECODE_ERRORS, ForgedError
 
 History: TypeAlias = dict[int, int]
@@ -117,7 +117,7 @@ def encrypt_deletions(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
     waiting = [rows] if rows else []
     while waiting:
         some = waiting.pop()
-        if len(plain := _encode(some)) <= MAX_PLAIN:
+        if len(plain := _encode(some)) <= MAX_PLAINTEXT:
             yield key.encrypt("gone", plain)
         else:
             waiting += some[: len(some) // 2], some[len(some) // 2 :]

@@ -10,7 +10,7 @@ from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunker
 from aeorsync.core.private import seals
-from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
+from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.core.private.seals import Marked
 from aeorsync.core.private.slots import Kdf, PassphraseKeys, Slot
 from aeorsync.errors import BadRequestError, ForgedError
@@ -52,9 +52,9 @@ def test_a_piece_that_differs_in_any_byte_or_is_cut_off_does_not_open(plain, dat
 
 
 def test_the_longest_piece_is_a_chunk_and_short_ones_are_all_alike():
-    assert len(KEY.encrypt("data", bytes(MAX_PLAIN))) <= MAX_CHUNK
+    assert len(KEY.encrypt("data", bytes(MAX_PLAINTEXT))) <= MAX_CHUNK
     assert len({len(KEY.encrypt("data", bytes(size))) for size in range(253)}) == 1
-    assert max(map(len, Chunker(KEY).feed(bytes(3 * MAX_CHUNK)))) == MAX_PLAIN
+    assert max(map(len, Chunker(KEY).feed(bytes(3 * MAX_CHUNK)))) == MAX_PLAINTEXT
 
 
 def test_a_compressed_piece_is_read():
