@@ -44,7 +44,7 @@ NAME_CONTINUATION: Final = "+"
 
 Use: TypeAlias = Literal["data", "seal", "gone", "label"]
 _PLAIN, _ZSTD = 0, 1
-_FOLDERS: Final = 4096
+_FOLDER_CACHE_SIZE: Final = 4096
 
 
 def padded_size(size: int) -> int:
@@ -77,7 +77,7 @@ class FolderKey(Chunking):
         self._boxes = {use: self._derive(use) for use in get_args(Use)}
         self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
         self._paths = self._derive("paths")
-        self._encrypt_folder_path = lru_cache(_FOLDERS)(self.encrypt_path)
+        self._encrypt_folder_path = lru_cache(_FOLDER_CACHE_SIZE)(self.encrypt_path)
 
     def __repr__(self) -> str:
         return f"FolderKey({self.id})"
