@@ -42,7 +42,7 @@ PIECE_HEAD: Final = 28
 NAME_CONTINUATION: Final = "+"
 """Terminates the first part of a long name, which is stored as a directory on the node."""
 
-Use: TypeAlias = Literal["data", "seal", "gone", "label"]
+KeyPurpose: TypeAlias = Literal["data", "seal", "gone", "label"]
 _PLAIN, _ZSTD = 0, 1
 _FOLDER_CACHE_SIZE: Final = 4096
 
@@ -74,8 +74,8 @@ class FolderKey(Chunking):
         self.id = self._derive("id", 16).hex()
         """Identifies the key without revealing anything about it."""
         self._siv = AESSIV(self._derive("names", 64))
-        self._boxes = {use: self._derive(use) for use in get_args(Use)}
-        self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
+        self._boxes = {use: self._derive(use) for use in get_args(KeyPurpose)}
+        self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(KeyPurpose)}
         self._paths = self._derive("paths")
         self._encrypt_folder_path = lru_cache(_FOLDER_CACHE_SIZE)(self.encrypt_path)
 
@@ -87,7 +87,7 @@ class FolderKey(Chunking):
 
     # Pieces
 
-    def encrypt(self, use: Use, plain: Buffer) -> bytes:
+    def encrypt(self, use: KeyPurpose, plain: Buffer) -> bytes:
         """Return the piece that holds at most `MAX_PLAINTEXT` bytes."""
         size = len(plain)
         body = b"".join((size.to_bytes(4, "big"), plain, bytes(padded_size(size + 4) - size - 4)))
@@ -95,7 +95,7 @@ class FolderKey(Chunking):
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(body, None, nonce, self._boxes[use])
         return b"".join((len(box).to_bytes(4, "big"), nonce, box))
 
-    def decrypt(self, use: Use, piece: Buffer) -> bytes:
+    def decrypt(self, use: KeyPurpose, piece: Buffer) -> bytes:
         """Return the bytes in a piece, or raise `ForgedError`."""
         view = memoryview(piece)
         try:
