@@ -95,7 +95,7 @@ class Diary:
         self.call(lambda client: client.commit(request))
 
     def notes(self) -> list[str]:
-        glob = f"{path_to_literal_glob(self.store)}/{path_to_literal_glob(layout.GONE)}/*"
+        glob = f"{path_to_literal_glob(self.store)}/{path_to_literal_glob(layout.DELETIONS_DIR)}/*"
         return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
 
     def drop_notes(self) -> None:

@@ -14,7 +14,7 @@ IGNORE_FILE: Final = ".aeorsyncignore"
 RECORDS: Final = ".aeorsync-private"
 KEYS: Final = f"{RECORDS}/keys"
 KDF: Final = f"{KEYS}/kdf.json"
-GONE: Final = f"{RECORDS}/gone"
+DELETIONS_DIR: Final = f"{RECORDS}/gone"
 
 MARKER_CONTENT: Final = (
     b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"
