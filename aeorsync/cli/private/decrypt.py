@@ -118,7 +118,7 @@ class _Decryptor:
         with os.scandir(source) as entries:
             found = sorted((one.name, one.is_dir(follow_symlinks=False)) for one in entries)
         for name, is_folder in found:
-            if not above and name in {layout.RECORDS, layout.IGNORE_FILE}:
+            if not above and name in {layout.RECORDS_DIR, layout.IGNORE_FILE}:
                 continue
             path = hidden = above + name
             try:

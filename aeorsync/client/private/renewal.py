@@ -53,7 +53,7 @@ from aeorsync.wire.sync import FolderAdded, Loser
 
 _OLD_STORE_SUFFIX: Final = ".aeorsync-old"
 _NEW_STORE_INFIX: Final = ".aeorsync-new-"
-_SUCCESSOR_FILE: Final = f"{layout.RECORDS}/renewed"
+_SUCCESSOR_FILE: Final = f"{layout.RECORDS_DIR}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
 _READ_SIZE: Final = 2 * MIB
 _MAX_ATTEMPTS: Final = 20

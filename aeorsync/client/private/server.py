@@ -190,7 +190,7 @@ class PrivateServer:
         """Return whether an undecryptable path is part of the format or outside the store."""
         first = hidden[len(self._store) + 1 :].partition("/")[0]
         is_inside = hidden.startswith(f"{self._store}/")
-        return not is_inside or first in {layout.RECORDS, layout.IGNORE_FILE}
+        return not is_inside or first in {layout.RECORDS_DIR, layout.IGNORE_FILE}
 
     # Reading
 

@@ -11,10 +11,10 @@ from typing import Final
 
 SUFFIX: Final = ".private"
 IGNORE_FILE: Final = ".aeorsyncignore"
-RECORDS: Final = ".aeorsync-private"
-KEYS: Final = f"{RECORDS}/keys"
+RECORDS_DIR: Final = ".aeorsync-private"
+KEYS: Final = f"{RECORDS_DIR}/keys"
 KDF: Final = f"{KEYS}/kdf.json"
-DELETIONS_DIR: Final = f"{RECORDS}/gone"
+DELETIONS_DIR: Final = f"{RECORDS_DIR}/gone"
 
 MARKER_CONTENT: Final = (
     b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"

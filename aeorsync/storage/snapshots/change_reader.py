@@ -30,7 +30,7 @@ from aeorsync.core import dots
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, from_key
-from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
+from aeorsync.core.private.layout import IGNORE_FILE, RECORDS_DIR, SEALED_TYPE, SUFFIX
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
 from aeorsync.core.tree.nodes import KeyFinder
@@ -49,7 +49,7 @@ _MIN_AGE_MS: Final = 1000
 """Files that arrive closer together than this are not an original and its copy."""
 _DIRECTORY: Final = int(Kind.DIRECTORY)
 _STORE: Final = SUFFIX.encode() + b"\0"
-_STORE_RECORDS: Final = _STORE + RECORDS.encode()
+_STORE_RECORDS: Final = _STORE + RECORDS_DIR.encode()
 _STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
 
 
