@@ -73,7 +73,7 @@ def _unlock(store: Path) -> FolderKey:
     name = str(store).removesuffix(layout.SUFFIX)
     kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF))
     members = []
-    for file in sorted((store / layout.KEYS).glob("*.json")):
+    for file in sorted((store / layout.KEYS_DIR).glob("*.json")):
         with suppress(OSError, ForgedError, *DECODE_ERRORS):
             members.append(
                 vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot))

@@ -114,7 +114,7 @@ async def has_access_rules(calls: ReadCalls, root: str) -> bool:
     """
     with suppress(NotFoundError, DeniedError):
         keys = await calls.call(
-            "GET", url_path("/files", f"{store_path(root)}/{layout.KEYS}") + "/"
+            "GET", url_path("/files", f"{store_path(root)}/{layout.KEYS_DIR}") + "/"
         )
         return all("effective_permissions" in one for one in keys["items"])
     return True

@@ -187,7 +187,7 @@ async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
 async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]:
     """Return a folder's ``kdf.json`` and its readable key slots."""
     files = await list_files(
-        calls, [path_to_literal_glob(f"{store_path(root)}/{layout.KEYS}") + "/*"]
+        calls, [path_to_literal_glob(f"{store_path(root)}/{layout.KEYS_DIR}") + "/*"]
     )
     data = await read_small_files(calls, files)
     kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
@@ -284,7 +284,7 @@ async def _slot_file(
         raise BadRequestError(NOT_UTF8_MESSAGE)
     stretched = await bridge.run(kdf.derive_keys, passphrase)
     slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
-    path = f"{store_path(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
+    path = f"{store_path(root)}/{layout.KEYS_DIR}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}
 
 

@@ -12,8 +12,8 @@ from typing import Final
 SUFFIX: Final = ".private"
 IGNORE_FILE: Final = ".aeorsyncignore"
 RECORDS_DIR: Final = ".aeorsync-private"
-KEYS: Final = f"{RECORDS_DIR}/keys"
-KDF: Final = f"{KEYS}/kdf.json"
+KEYS_DIR: Final = f"{RECORDS_DIR}/keys"
+KDF: Final = f"{KEYS_DIR}/kdf.json"
 DELETIONS_DIR: Final = f"{RECORDS_DIR}/gone"
 
 MARKER_CONTENT: Final = (
