@@ -20,10 +20,10 @@ from functools import lru_cache
 from typing import Final
 
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.private.layout import KDF, SUFFIX
+from aeorsync.core.private.layout import KDF_FILE, SUFFIX
 
 MAX_SPELLINGS: Final = 16
-KDF_KEY_ENDING: Final = to_key(TreePath(f"/{SUFFIX}/{KDF}"))
+KDF_KEY_ENDING: Final = to_key(TreePath(f"/{SUFFIX}/{KDF_FILE}"))
 """The end of the tree key of the file that makes a directory a store."""
 
 

@@ -27,7 +27,7 @@ def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -
 def make(call: Browser) -> None:
     """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
     put(call, ROOT, layout.MARKER_CONTENT, layout.MARKER_TYPE)
-    put(call, f"{STORE}/{layout.KDF}", b'{"format": 1, "salt": "pepper"}', "application/json")
+    put(call, f"{STORE}/{layout.KDF_FILE}", b'{"format": 1, "salt": "pepper"}', "application/json")
     put(call, f"{STORE}/pepperAAA", b"pepper, sealed")
     put(call, f"{STORE}/BBB/CCC", b"sealed too")
     put(call, "/home/plain.txt", b"pepper of monday", "text/plain")
@@ -170,10 +170,10 @@ def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) 
     make(call)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
     later(call, 3600)
-    put(call, f"{STORE}/{layout.KDF}", b"{}", "application/json")
+    put(call, f"{STORE}/{layout.KDF_FILE}", b"{}", "application/json")
     done = post(call, "/files/restore", path="/home", recursive=True)
     assert (done["paths"], done["private"]) == (["/home/plain.txt"], [ROOT])
-    assert list(state(call)) == [f"{STORE}/{layout.KDF}"]
+    assert list(state(call)) == [f"{STORE}/{layout.KDF_FILE}"]
 
 
 def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> None:

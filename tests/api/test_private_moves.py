@@ -41,10 +41,10 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
 ) -> None:
     make(call)
     put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.MARKER_TYPE)
-    put(call, f"/home/a/diary.private/{layout.KDF}", b"another")
+    put(call, f"/home/a/diary.private/{layout.KDF_FILE}", b"another")
     rename_parent(call, ROOT, "/home/a/diary").raise_for_status()
     assert call.read("/work/diary.private/BBB/CCC") == b"sealed too"
-    assert call.read(f"/work/a/diary.private/{layout.KDF}") == b"another"
+    assert call.read(f"/work/a/diary.private/{layout.KDF_FILE}") == b"another"
     assert call("GET", "/files/work/diary").headers["content-type"] == layout.MARKER_TYPE
     assert listed(call, "/home", depth=-1) == []
 
@@ -58,11 +58,11 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
         committed(
             call, file(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
         )
-        put(call, f"{old}.private/{layout.KDF}", old.encode())
+        put(call, f"{old}.private/{layout.KDF_FILE}", old.encode())
     moved = (file(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
     committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
     for old, new, _ in moves:
-        assert call.read(f"{new}.private/{layout.KDF}") == old.encode()
+        assert call.read(f"{new}.private/{layout.KDF_FILE}") == old.encode()
 
 
 def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser) -> None:

@@ -67,7 +67,7 @@ def test_a_grant_does_not_open_an_ordinary_directory_with_the_suffix(call: Brows
     put(call, "/notes.private/a", b"secret")
     token = key(call, *inside("/notes", WRITE))
     assert call.read("/notes.private/a", token=token) is None
-    assert call.status("PUT", f"/files/notes.private/{layout.KDF}", token=token) == 404
+    assert call.status("PUT", f"/files/notes.private/{layout.KDF_FILE}", token=token) == 404
 
 
 def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
@@ -112,7 +112,7 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
     url = share("/home")["url"]
     names = [one["name"] for one in ask(call, url, JSON).json()["items"]]
     assert names == ["notes.private", "plain.txt"]
-    for path in ("diary", "diary.private", f"diary.private/{layout.KDF}", "shortcut/pepperAAA"):
+    for path in ("diary", "diary.private", f"diary.private/{layout.KDF_FILE}", "shortcut/pepperAAA"):
         assert ask(call, f"{url}/{path}").status_code == 404
     with zipfile.ZipFile(io.BytesIO(ask(call, url).content)) as archive:
         assert not [name for name in archive.namelist() if "diary" in name]

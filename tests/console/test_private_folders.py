@@ -16,7 +16,7 @@ from tests.support.nodes import NodeProcess, wait_until
 HEADING = "Private folder: 2 files, 3.0 kB"
 TREE = {
     "diary": (layout.MARKER_CONTENT, layout.MARKER_TYPE),
-    f"diary.private/{layout.KDF}": (b"{}", "application/json"),
+    f"diary.private/{layout.KDF_FILE}": (b"{}", "application/json"),
     f"diary.private/{layout.IGNORE_FILE}": (b"*\n", "text/plain"),
     "diary.private/AAA": (bytes(1000), layout.SEALED_TYPE),
     "diary.private/BBB/CCC": (bytes(2000), layout.SEALED_TYPE),

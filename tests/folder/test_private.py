@@ -293,8 +293,8 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
         diary.call(lambda client: client.delete(diary.store, recursive=True))
     elif instead == "another key":
         other = Diary(diary.node, f"{diary.root}-other", diary.base)
-        kdf = diary.call(lambda client: client.read(f"{other.store}/{layout.KDF}"))
-        diary.call(lambda client: client.put(f"{diary.store}/{layout.KDF}", kdf))
+        kdf = diary.call(lambda client: client.read(f"{other.store}/{layout.KDF_FILE}"))
+        diary.call(lambda client: client.put(f"{diary.store}/{layout.KDF_FILE}", kdf))
     else:
         diary.call(lambda client: client.delete(diary.root))
         diary.call(lambda client: client.put(f"{diary.root}/plain", b"text"))

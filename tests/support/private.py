@@ -45,7 +45,7 @@ class Diary:
         self.store = vault.store_path(root)
         self.homes = 0
         kdf = msgspec.json.encode(Kdf(1, self.key.id, bytes(16)))
-        self.call(lambda client: client.put(f"{self.store}/{layout.KDF}", kdf))
+        self.call(lambda client: client.put(f"{self.store}/{layout.KDF_FILE}", kdf))
         self.call(lambda client: vault.repair_marker(client, root))
 
     def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:

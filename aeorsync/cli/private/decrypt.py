@@ -63,15 +63,15 @@ def _find_encrypted_store(folder: Path) -> Path:
     with suppress(OSError):
         inside = list(folder.glob(f"*{layout.SUFFIX}")) if folder.is_dir() else []
         for one in [folder, Path(f"{folder}{layout.SUFFIX}"), *inside[: len(inside) == 1]]:
-            if (one / layout.KDF).is_file():
+            if (one / layout.KDF_FILE).is_file():
                 return one
-    hint = "unpack it first" if folder.suffix == ".zip" else f"it has no {layout.KDF}"
+    hint = "unpack it first" if folder.suffix == ".zip" else f"it has no {layout.KDF_FILE}"
     raise CommandError(f"{folder} is not a copy of a private folder: {hint}", Exit.NOT_FOUND)
 
 
 def _unlock(store: Path) -> FolderKey:
     name = str(store).removesuffix(layout.SUFFIX)
-    kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF))
+    kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF_FILE))
     members = []
     for file in sorted((store / layout.KEYS_DIR).glob("*.json")):
         with suppress(OSError, ForgedError, *DECODE_ERRORS):

@@ -15,7 +15,7 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.core.private.layout import KDF, SUFFIX
+from aeorsync.core.private.layout import KDF_FILE, SUFFIX
 from aeorsync.errors import (
     BadRequestError,
     CorruptError,
@@ -114,7 +114,7 @@ async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
     found = {
         kept.root for note, kept in _synced_private_folders() if note.has_address(client.address)
     }
-    tail = f"{SUFFIX}/{KDF}"
+    tail = f"{SUFFIX}/{KDF_FILE}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
     with suppress(NotFoundError, DeniedError):
         try:

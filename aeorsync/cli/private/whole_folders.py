@@ -18,7 +18,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
-from aeorsync.core.private.layout import KDF, MARKER_CONTENT, MARKER_TYPE, SUFFIX
+from aeorsync.core.private.layout import KDF_FILE, MARKER_CONTENT, MARKER_TYPE, SUFFIX
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
@@ -126,7 +126,7 @@ async def undelete(client: BaseClient, root: str) -> Undeleted | None:
 
     # Restore ``kdf.json`` last. Until then nodes allow restores in the store, so a retry can
     # resume.
-    kdf = f"{root}{SUFFIX}/{KDF}"
+    kdf = f"{root}{SUFFIX}/{KDF_FILE}"
     for _, some in groupby(sorted(steps.keys() - {kdf}, key=_depth), _depth):
         await map_concurrently(bring, some)
     if kdf in steps:
@@ -141,7 +141,7 @@ async def _steps_back(client: BaseClient, store: str) -> dict[str, bool]:
     With a folder a node also brings back what was deleted in it shortly before: here that would be
     slots that were removed, and files that notes say are gone. A store goes in one commit.
     """
-    kdf = f"{store}/{KDF}"
+    kdf = f"{store}/{KDF_FILE}"
     times = {one.path: one.deleted_at for one in await client.trash(store, None)}
     if kdf not in times:
         raise NotFoundError(f"nothing was deleted at {store}")

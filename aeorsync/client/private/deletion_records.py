@@ -45,7 +45,7 @@ class DeletionRecords:
         self._root = root
         self._key = key
         self._folder = f"{vault.store_path(root)}/{layout.DELETIONS_DIR}"
-        self._kdf = f"{vault.store_path(root)}/{layout.KDF}"
+        self._kdf = f"{vault.store_path(root)}/{layout.KDF_FILE}"
         self._small_records: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
         self._read_at = float("-inf")

@@ -121,7 +121,7 @@ async def has_access_rules(calls: ReadCalls, root: str) -> bool:
 
 
 def _kdf_path(root: str) -> str:
-    return f"{store_path(root)}/{layout.KDF}"
+    return f"{store_path(root)}/{layout.KDF_FILE}"
 
 
 # Lookups for the sync client

@@ -208,7 +208,7 @@ class PrivateServer:
         """
         del paths, packed
         part = self.encrypt_path(self._part)
-        kdf = f"{self._store}/{layout.KDF}"
+        kdf = f"{self._store}/{layout.KDF_FILE}"
         globs = [
             _bounded_glob(part),
             _bounded_glob(part, "/**"),

@@ -98,7 +98,7 @@ class EncryptedStore:
         self.root = root
         self.key = key
         self.server = PrivateServer(node, root, key)
-        self.kdf = f"{vault.store_path(root)}/{layout.KDF}"
+        self.kdf = f"{vault.store_path(root)}/{layout.KDF_FILE}"
         self.moved_paths: dict[str, str] = {}
         """The node's paths of versions that were moved with their whole folder, by version ID."""
 

@@ -87,7 +87,7 @@ async def create_folder(calls: SyncCalls, root: str, passphrase: str) -> tuple[F
     files = {
         root: (layout.MARKER_CONTENT, layout.MARKER_TYPE),
         f"{store_path(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
-        f"{store_path(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
+        f"{store_path(root)}/{layout.KDF_FILE}": (msgspec.json.encode(kdf), _JSON),
         **await _slot_file(root, key, kdf, passphrase, FIRST_LABEL),
         **await _slot_file(root, key, kdf, recovery, RECOVERY_LABEL),
     }
@@ -179,7 +179,7 @@ def owner_label(label: str) -> str:
 async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
     """Read a folder's ``kdf.json`` in one request."""
     try:
-        return parse_kdf(root, await calls.read(f"{store_path(root)}/{layout.KDF}"))
+        return parse_kdf(root, await calls.read(f"{store_path(root)}/{layout.KDF_FILE}"))
     except NotFoundError:
         return parse_kdf(root, None)
 
@@ -190,7 +190,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
         calls, [path_to_literal_glob(f"{store_path(root)}/{layout.KEYS_DIR}") + "/*"]
     )
     data = await read_small_files(calls, files)
-    kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
+    kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF_FILE}", None))
     slots = []
     for file in files:
         with suppress(KeyError, *DECODE_ERRORS):

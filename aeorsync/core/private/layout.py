@@ -13,7 +13,7 @@ SUFFIX: Final = ".private"
 IGNORE_FILE: Final = ".aeorsyncignore"
 RECORDS_DIR: Final = ".aeorsync-private"
 KEYS_DIR: Final = f"{RECORDS_DIR}/keys"
-KDF: Final = f"{KEYS_DIR}/kdf.json"
+KDF_FILE: Final = f"{KEYS_DIR}/kdf.json"
 DELETIONS_DIR: Final = f"{RECORDS_DIR}/gone"
 
 MARKER_CONTENT: Final = (

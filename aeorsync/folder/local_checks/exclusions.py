@@ -25,7 +25,7 @@ from aeorsync.core import internal_files
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.internal_files import InternalFileKind
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
-from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SUFFIX
+from aeorsync.core.private.layout import KDF_FILE, MARKER_CONTENT, SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.context import PassContext
@@ -294,7 +294,7 @@ async def require_not_made_private(context: PassContext) -> None:
     ):
         return
     top = TreePath(context.scope.absolute(""))
-    roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
+    roots = {f"{path}{SUFFIX}/{KDF_FILE}": path for path in (top, *ancestors(top)) if path != "/"}
     async for page in diff_pages(
         context.server.diff, None, [path_to_literal_glob(path) for path in roots]
     ):

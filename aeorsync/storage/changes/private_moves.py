@@ -17,7 +17,7 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.equivalent_paths import private_store_path
 from aeorsync.core.paths import TreePath, ancestors, from_key
-from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_marker_type
+from aeorsync.core.private.layout import IGNORE_FILE, KDF_FILE, MARKER_TYPE, is_marker_type
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
 from aeorsync.storage.changes.batch import Batch, Outcome, PutChange, error_path
@@ -148,4 +148,4 @@ def _is_marker(draft: Draft, path: TreePath) -> bool:
 
 
 def _has_kdf_file(draft: Draft, root: TreePath) -> bool:
-    return draft.live(TreePath(f"{private_store_path(root)}/{KDF}")) is not None
+    return draft.live(TreePath(f"{private_store_path(root)}/{KDF_FILE}")) is not None

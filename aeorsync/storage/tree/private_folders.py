@@ -10,7 +10,7 @@ from functools import cache, partial
 
 from aeorsync.core.equivalent_paths import private_store_path, split_store_path
 from aeorsync.core.paths import TreePath, ancestors, name, to_key
-from aeorsync.core.private.layout import KDF, SUFFIX, is_marker_type
+from aeorsync.core.private.layout import KDF_FILE, SUFFIX, is_marker_type
 from aeorsync.core.versions import Version
 from aeorsync.errors import ConflictError
 from aeorsync.storage.tree.views import View
@@ -28,7 +28,7 @@ def is_in_store(view: View, path: TreePath) -> bool:
 
 def has_store(view: View, root: TreePath) -> bool:
     """Whether a path is a private folder, or a deleted one: protections also cover the trash."""
-    return view.entry(to_key(TreePath(f"{private_store_path(root)}/{KDF}"))) is not None
+    return view.entry(to_key(TreePath(f"{private_store_path(root)}/{KDF_FILE}"))) is not None
 
 
 def is_private_part(view: View, path: TreePath, version: Version | None) -> bool:
@@ -75,6 +75,6 @@ def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
 def private_root_at(view: View, path: TreePath) -> TreePath | None:
     """Return the root of the private folder whose marker file or store is exactly this path."""
     for root in {path, path if name(path) == SUFFIX else TreePath(path.removesuffix(SUFFIX))}:
-        if name(root) and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF}"))) is not None:
+        if name(root) and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF_FILE}"))) is not None:
             return root
     return None
