@@ -180,10 +180,10 @@ class _Downloader:
 
     def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""
-        from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
+        from aeorsync.core.private.seals import MarkedId  # noqa: PLC0415  # loads the ciphers
 
         for inside, state in list(found.items()):
-            if problem := Marked.parse(state.version).flaw:
+            if problem := MarkedId.parse(state.version).flaw:
                 del found[inside]
                 self._report.record_forged(scope.absolute(inside), f"forged: {problem}")
 

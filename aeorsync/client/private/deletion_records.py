@@ -16,7 +16,7 @@ from aeorsync.client.private import vault
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
-from aeorsync.core.private.seals import Deletions, History, Marked
+from aeorsync.core.private.seals import Deletions, History, MarkedId
 from aeorsync.errors import ForgedError
 from aeorsync.moved import add_released_names
 from aeorsync.runtime.clock import SystemClock
@@ -109,7 +109,7 @@ class DeletionRecords:
         """Return the record changes for some deletions, taking each history from its base."""
         deletions: Deletions = {}
         for one in deletes:
-            if history := Marked.parse(one.base or "").history:
+            if history := MarkedId.parse(one.base or "").history:
                 seals.add_deletions(deletions, {self._path_id(one.path): history})
         merged = (
             self._small_records

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from aeorsync.core.private.seals import Marked, strip_mark
+from aeorsync.core.private.seals import MarkedId, strip_mark
 from aeorsync.errors import BadRequestError, ForgedError, NotFoundError
 from aeorsync.wire.blobs import CommitFile, CommitLink, CommitRequest
 from aeorsync.wire.sync import FileAdded, LinkAdded, Loser
@@ -56,7 +56,7 @@ def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
 
 def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest:
     """Return the commit that writes an existing version again."""
-    if flaw := Marked.parse(version.version).flaw:
+    if flaw := MarkedId.parse(version.version).flaw:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
         raise BadRequestError(f"{path}: to restore the folder with this name, delete the file")

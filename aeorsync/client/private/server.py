@@ -47,7 +47,7 @@ from aeorsync.core.paths import MAX_PATH, path_to_literal_glob
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
-from aeorsync.core.private.seals import STATELESS_WRITER, Marked, Seal, strip_mark
+from aeorsync.core.private.seals import STATELESS_WRITER, MarkedId, Seal, strip_mark
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -107,7 +107,7 @@ class _DecryptedVersion(NamedTuple):
     flaw: str = ""
 
     def annotate(self, text: str | None) -> str:
-        return str(Marked(text or "", self.seal.history, self.seal.mode, self.flaw))
+        return str(MarkedId(text or "", self.seal.history, self.seal.mode, self.flaw))
 
 
 class PrivateServer:
@@ -343,11 +343,11 @@ class PrivateServer:
             decrypted.seal,
             [self._decrypt_loser(file.path, one, headers) for one in file.losers],
         )
-        histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
+        histories = (seal.history, *(MarkedId.parse(one.version).history for one in losers))
         common_fields: dict[str, Any] = {
             "path": file.path,
             "hash": file.hash,
-            "etag": str(Marked(file.etag or "", seals.merge_histories(histories), seal.mode)),
+            "etag": str(MarkedId(file.etag or "", seals.merge_histories(histories), seal.mode)),
             "base": decrypted.annotate(file.base) if file.base else None,
             "version": decrypted.annotate(file.version),
             "mtime": seal.mtime_ns // NS_PER_MS,
@@ -371,10 +371,10 @@ class PrivateServer:
 
     def _decrypt_loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
         if loser.deleted or loser.kind == "directory":
-            text = str(Marked(loser.version, {}))
+            text = str(MarkedId(loser.version, {}))
             return Loser(
                 version=text,
-                etag=str(Marked(loser.etag, {})),
+                etag=str(MarkedId(loser.etag, {})),
                 kind=loser.kind,
                 deleted=loser.deleted,
                 node_id=loser.node_id,
@@ -549,7 +549,7 @@ class PrivateServer:
         except AeorError as error:
             error.path = one.path
             raise
-        base = Marked.parse(one.base or "")
+        base = MarkedId.parse(one.base or "")
         history = base.history
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.MAX_INITIAL_WRITER)
@@ -641,8 +641,8 @@ class PrivateServer:
         """Discard one losing version, after rewriting the winner as its successor."""
         _, (visible, *losers) = await self._conflict_versions(path)
         loser = pick_version(path, losers, version)
-        base = Marked.parse(visible.etag)
-        history = seals.merge_histories((base.history, Marked.parse(loser.version).history))
+        base = MarkedId.parse(visible.etag)
+        history = seals.merge_histories((base.history, MarkedId.parse(loser.version).history))
         await self.commit(rewrite_commit(path, visible, str(base._replace(history=history))))
         where = url_path("/sync/conflicts", self.encrypt_path(path))
         await self._calls.call("POST", where, {"give_up": strip_mark(version)})

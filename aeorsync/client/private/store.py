@@ -23,7 +23,7 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import Marked, strip_mark
+from aeorsync.core.private.seals import MarkedId, strip_mark
 from aeorsync.errors import (
     AeorError,
     ForgedError,
@@ -124,7 +124,7 @@ class EncryptedStore:
         """Return whether the deletion records show that a node replayed a deleted version."""
         if isinstance(listed, FolderAdded) or any(one.deleted for one in listed.losers):
             return False
-        return self._was_deleted(path, Marked.parse(listed.etag or "").history)
+        return self._was_deleted(path, MarkedId.parse(listed.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
         return bool(history) and seals.covers(
@@ -135,7 +135,7 @@ class EncryptedStore:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
         if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
-        return replace(listed, version=str(Marked(strip_mark(listed.version), {}, flaw=REPLAYED)))
+        return replace(listed, version=str(MarkedId(strip_mark(listed.version), {}, flaw=REPLAYED)))
 
     async def look_up(
         self, path: str, state: VersionSelector = CURRENT_STATE, max_size: int = _HEADER_READ_SIZE
@@ -177,7 +177,7 @@ class EncryptedStore:
         if state != CURRENT_STATE:
             return found
         await self.server.deletion_records.refresh(unless_within_s=RECORD_CACHE_S)
-        history = Marked.parse(found.entry.etag or "").history
+        history = MarkedId.parse(found.entry.etag or "").history
         # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):
             listed = (await self.server.look_up([path])).get(path)
@@ -215,7 +215,7 @@ class EncryptedStore:
             mtime_ns=seal.mtime_ns,
             content_type=_guess_media_type(path) if is_file else None,
             content_hash=seal.content.hex() if is_file else None,
-            etag=str(Marked(node_entry.etag or "", seal.history, seal.mode)),
+            etag=str(MarkedId(node_entry.etag or "", seal.history, seal.mode)),
             executable=bool(seal.mode & 0o100),
             target=None if is_file else seal.target,
             mode=f"{seal.mode & 0o777:03o}" if is_file else None,
@@ -324,14 +324,14 @@ def authentication_error(path: str, flaw: str) -> AeorError:
 
 def require_authentic(path: str, version: Loser) -> Loser:
     """Return a version from `PrivateServer`, or raise if it failed authentication."""
-    if flaw := Marked.parse(version.version).flaw:
+    if flaw := MarkedId.parse(version.version).flaw:
         raise authentication_error(path, flaw)
     return version
 
 
 def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
     """Convert an entry from `PrivateServer`, taking the node's timestamps from ``node_entry``."""
-    if flaw := Marked.parse(listed.version or "").flaw:
+    if flaw := MarkedId.parse(listed.version or "").flaw:
         return replace(_forged_entry(node_entry, listed.path, flaw), etag=listed.etag)
     entry = Entry(
         path=listed.path,
@@ -366,7 +366,7 @@ def _forged_entry(node_entry: Entry, path: str, flaw: str) -> ForgedEntry:
     return ForgedEntry(
         path=path,
         name=path.rpartition("/")[2],
-        etag=str(Marked(strip_mark(node_entry.etag), {})),
+        etag=str(MarkedId(strip_mark(node_entry.etag), {})),
         version=node_entry.version,
         flaw=flaw,
         **kept,

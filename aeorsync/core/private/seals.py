@@ -142,7 +142,7 @@ def add_deletions(known: Deletions, more: Deletions) -> None:
 # Marks
 
 
-class Marked(NamedTuple):
+class MarkedId(NamedTuple):
     """An id or ETag from the node, combined with data from that version's seal."""
 
     text: str
@@ -157,7 +157,7 @@ class Marked(NamedTuple):
         return f"{self.text}{_MARK}{base64.urlsafe_b64encode(packed).decode()}"
 
     @classmethod
-    def parse(cls, marked: str) -> "Marked":
+    def parse(cls, marked: str) -> "MarkedId":
         """Parse the output of `str`. A text without a mark has no history."""
         text, mark, rest = marked.rpartition(_MARK)
         if not mark:
@@ -174,4 +174,4 @@ class Marked(NamedTuple):
 
 def strip_mark(marked: str | None) -> str:
     """Return an id or ETag without its mark, as the node knows it."""
-    return Marked.parse(marked or "").text
+    return MarkedId.parse(marked or "").text

@@ -23,7 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
-from aeorsync.core.private.seals import History, Marked, covers, merge_histories, strip_mark
+from aeorsync.core.private.seals import History, MarkedId, covers, merge_histories, strip_mark
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -138,7 +138,7 @@ def _find_forged(
             continue
         synced = None if is_new else ledger.synced_state(path)
         held = [synced.version if synced else "", *copies.get(path, ())]
-        local_history = merge_histories(Marked.parse(version).history for version in held)
+        local_history = merge_histories(MarkedId.parse(version).history for version in held)
         remote_history = merge_histories(mark.history for mark in marks)
         gone = deleted.get(path, {})
         if not covers(merge_histories((remote_history, gone)), local_history):
@@ -149,7 +149,7 @@ def _find_forged(
             and not any(one.deleted for one in losers)
         ):
             if has_tombstones and (tombstone := tombstones.get(path)):
-                gone = merge_histories((gone, Marked.parse(tombstone.version).history))
+                gone = merge_histories((gone, MarkedId.parse(tombstone.version).history))
             if covers(gone, remote_history):
                 forged[path] = REPLAYED
     return forged
@@ -176,8 +176,8 @@ async def _recheck_with_server(
             continue
         if not isinstance(entry, FileAdded | LinkAdded):
             synced = await bridge.run(context.ledger.synced_state, path)
-            loser_histories = (Marked.parse(one.version).history for one in entry.losers)
-            held = Marked.parse(synced.version if synced else "").history
+            loser_histories = (MarkedId.parse(one.version).history for one in entry.losers)
+            held = MarkedId.parse(synced.version if synced else "").history
             if is_folder(remote_states[path]) and covers(
                 merge_histories((*loser_histories, deleted.get(path, {}))), held
             ):
@@ -222,10 +222,10 @@ def _apply_releases(
     with ledger.transaction():
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
-            marks = [*_marked_versions(state), Marked.parse(synced.version if synced else "")]
+            marks = [*_marked_versions(state), MarkedId.parse(synced.version if synced else "")]
             history = merge_histories(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():
-                if not covers(history, Marked.parse(copy.version).history):
+                if not covers(history, MarkedId.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
                     context.remaining.retry_paths.add(at)
             if not may_upload:
@@ -233,7 +233,7 @@ def _apply_releases(
                     ledger.record_synced([(path, replace(synced, version=""))])
                 continue
             text = strip_mark(state.base) if state else ""
-            base = str(Marked(text, history))
+            base = str(MarkedId(text, history))
             fingerprint = FOLDER_FINGERPRINT if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record_synced(
                 [
@@ -249,7 +249,7 @@ def _apply_releases(
     return released
 
 
-def _marked_versions(state: RemoteState | None) -> list[Marked]:
+def _marked_versions(state: RemoteState | None) -> list[MarkedId]:
     if state is None:
         return []
-    return [Marked.parse(text) for text in (state.version, *(x.version for x in state.losers))]
+    return [MarkedId.parse(text) for text in (state.version, *(x.version for x in state.losers))]

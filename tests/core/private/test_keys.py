@@ -11,7 +11,7 @@ from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunker
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
-from aeorsync.core.private.seals import Marked
+from aeorsync.core.private.seals import MarkedId
 from aeorsync.core.private.slots import Kdf, PassphraseKeys, Slot
 from aeorsync.errors import BadRequestError, ForgedError
 
@@ -99,9 +99,9 @@ def test_an_edit_is_later_than_what_it_was_made_from_whatever_the_clock_says(his
 @settings(max_examples=25)
 @given(st.text(), HISTORIES)
 def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
-    for said in (text, str(Marked(text, {1: 1})), f"{text}~!flaw"):
-        assert Marked.parse(str(Marked(said, history, 0o600))) == Marked(said, history, 0o600)
-        assert Marked.parse(str(Marked(said, history, flaw="bad"))) == Marked(said, {}, flaw="bad")
+    for said in (text, str(MarkedId(text, {1: 1})), f"{text}~!flaw"):
+        assert MarkedId.parse(str(MarkedId(said, history, 0o600))) == MarkedId(said, history, 0o600)
+        assert MarkedId.parse(str(MarkedId(said, history, flaw="bad"))) == MarkedId(said, {}, flaw="bad")
 
 
 def test_many_deletions_are_split_across_records():

@@ -1689,8 +1689,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "id with a mark",
-        lambda data: private_seals.Marked.parse(text(data)),
-        lines(str(private_seals.Marked("1-2", {3: 4}, 0o644)), "1-2~!flaw"),
+        lambda data: private_seals.MarkedId.parse(text(data)),
+        lines(str(private_seals.MarkedId("1-2", {3: 4}, 0o644)), "1-2~!flaw"),
         ("core.private.seals:Marked.parse",),
     ),
     Parser(
