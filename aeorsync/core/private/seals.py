@@ -36,7 +36,7 @@ had created that side. The range is small, so the deletion record of a path stay
 often the path is created and deleted."""
 
 _MARK: Final = "~"
-_FLAW: Final = "!"
+_INVALID_PREFIX: Final = "!"
 _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
 
 
@@ -152,7 +152,7 @@ class MarkedId(NamedTuple):
 
     def __str__(self) -> str:
         if self.flaw:
-            return f"{self.text}{_MARK}{_FLAW}{self.flaw}"
+            return f"{self.text}{_MARK}{_INVALID_PREFIX}{self.flaw}"
         packed = _encode((self.mode, sorted(self.history.items())))
         return f"{self.text}{_MARK}{base64.urlsafe_b64encode(packed).decode()}"
 
@@ -162,7 +162,7 @@ class MarkedId(NamedTuple):
         text, mark, rest = marked.rpartition(_MARK)
         if not mark:
             return cls(marked, {})
-        if rest.startswith(_FLAW):
+        if rest.startswith(_INVALID_PREFIX):
             return cls(text, {}, flaw=rest[1:])
         shape = tuple[int, list[tuple[int, int]]]
         try:
