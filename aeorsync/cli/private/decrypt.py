@@ -147,7 +147,7 @@ class _Decryptor:
                 return
             with _open_regular_file(name, source) as file:
                 pieces = _pieces(file)
-                seal = seals.open_seal(self._key, next(pieces, b""), path, None)
+                seal = seals.decrypt_seal(self._key, next(pieces, b""), path, None)
                 if _is_there(folder, own, seal):
                     self._report.skipped += 1
                     return

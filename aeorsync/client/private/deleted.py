@@ -71,7 +71,7 @@ class PrivateTrashLookup:
         for one in item.versions:
             try:
                 piece = b"".join(PieceSplitter().feed(one.seal)[:1])
-                seal = seals.open_seal(self._key, piece, inner, None)
+                seal = seals.decrypt_seal(self._key, piece, inner, None)
             except ForgedError:
                 continue
             if seal.history and seals.covers(deleted, seal.history):

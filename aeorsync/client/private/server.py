@@ -325,7 +325,7 @@ class PrivateServer:
         if ids and ids[0] in headers:
             try:
                 return _DecryptedVersion(
-                    seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:]
+                    seals.decrypt_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:]
                 )
             except ForgedError as error:
                 flaw = error.message

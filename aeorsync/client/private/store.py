@@ -202,7 +202,7 @@ class EncryptedStore:
             if not first and len(data) < node_entry.size and max_size < MAX_CHUNK:
                 return await self.read_header(path, state, MAX_CHUNK)
             inner = path[len(self.root) + 1 :]
-            seal = seals.open_seal(self.key, b"".join(first), inner, None)
+            seal = seals.decrypt_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
             return StoredVersion(_forged_entry(node_entry, path, error.message), state)
         is_file = seal.kind == "file"

@@ -69,7 +69,7 @@ def encrypt_seal(key: FolderKey, seal: Seal) -> bytes:
     return key.encrypt("seal", _encode(seal))
 
 
-def open_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | None) -> Seal:
+def decrypt_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | None) -> Seal:
     """Decrypt and verify the seal of the file at a path, or raise `ForgedError`.
 
     ``ids`` are the ids of the following pieces. A caller that passes None must compare

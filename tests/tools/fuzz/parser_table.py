@@ -1695,7 +1695,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "seal that a member wrote",
-        lambda data: private_seals.open_seal(
+        lambda data: private_seals.decrypt_seal(
             FOLDER_KEY, FOLDER_KEY.encrypt("seal", data), "a", None
         ),
         [PACK(private_seals.Seal("file", "a", [(1, 2)], 1, HASH, HASH, 0, 0o644, ""))],
