@@ -26,7 +26,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import Seal
-from aeorsync.core.private.slots import Slot
+from aeorsync.core.private.slots import KeySlot
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, CorruptError, ForgedError
 from aeorsync.folder.disk import names
 from aeorsync.wire.limits import MIB
@@ -76,7 +76,7 @@ def _unlock(store: Path) -> FolderKey:
     for file in sorted((store / layout.KEYS_DIR).glob("*.json")):
         with suppress(OSError, ForgedError, *DECODE_ERRORS):
             members.append(
-                vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot))
+                vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=KeySlot))
             )
     return vault.open_with_passphrase(name, kdf, members, ask_passphrase(name))[0]
 

@@ -26,7 +26,7 @@ from aeorsync.core.private.slots import (
     SALT_SIZE,
     Kdf,
     PassphraseKeys,
-    Slot,
+    KeySlot,
     generated_passphrase,
 )
 from aeorsync.errors import (
@@ -64,7 +64,7 @@ class StoredSlot(NamedTuple):
 
     path: str
     etag: str
-    slot: Slot
+    slot: KeySlot
 
     def label(self, key: FolderKey) -> str:
         """Return the slot's label, or an empty string if it was not created with this key."""
@@ -194,7 +194,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
     slots = []
     for file in files:
         with suppress(KeyError, *DECODE_ERRORS):
-            slot = msgspec.json.decode(data[file.path], type=Slot)
+            slot = msgspec.json.decode(data[file.path], type=KeySlot)
             slots.append(StoredSlot(file.path, file.etag or "", slot))
     return kdf, slots
 
@@ -283,7 +283,7 @@ async def _slot_file(
     if not _is_utf8(passphrase):  # it would not work on other machines
         raise BadRequestError(NOT_UTF8_MESSAGE)
     stretched = await bridge.run(kdf.derive_keys, passphrase)
-    slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
+    slot = KeySlot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
     path = f"{store_path(root)}/{layout.KEYS_DIR}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}
 

@@ -12,7 +12,7 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunker
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.core.private.seals import MarkedId
-from aeorsync.core.private.slots import Kdf, PassphraseKeys, Slot
+from aeorsync.core.private.slots import Kdf, PassphraseKeys, KeySlot
 from aeorsync.errors import BadRequestError, ForgedError
 
 KEY, OTHER = FolderKey(bytes(32)), FolderKey(bytes([1]) * 32)
@@ -81,7 +81,7 @@ def test_newer_format_is_reported_as_such():
 
 def test_a_slot_is_opened_only_by_the_passphrase_that_its_check_names():
     ours = PassphraseKeys(b"c" * 32, b"w" * 32)
-    slot = Slot.make(KEY, ours, "first", bytes(24))
+    slot = KeySlot.make(KEY, ours, "first", bytes(24))
     assert slot.open(ours).secret == KEY.secret
     assert slot.open(ours._replace(check=b"d" * 32)) is None
     with pytest.raises(ForgedError):

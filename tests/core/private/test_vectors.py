@@ -10,7 +10,7 @@ from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey, padded_size
-from aeorsync.core.private.slots import Kdf, Slot, generated_passphrase
+from aeorsync.core.private.slots import Kdf, KeySlot, generated_passphrase
 
 FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
 
@@ -18,7 +18,7 @@ FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
 def vectors():
     key = FolderKey(bytes(range(32)))
     kdf, passphrase = Kdf(1, key.id, bytes(range(16))), "grüne Wiese"
-    slot = Slot.make(key, kdf.derive_keys(passphrase), "first", bytes(range(24)))
+    slot = KeySlot.make(key, kdf.derive_keys(passphrase), "first", bytes(range(24)))
     plain, history = b"Dear diary\n", {0: 1_800_000_000_000, 7: 1_800_000_000_001}
     data, edits = key.to_chunk(plain), sorted(history.items())
     ids, when = seals.pieces_hash([chunk_id(data)]), 1_800_000_000_123_456_789
