@@ -21,7 +21,7 @@ from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.consistency import Level, is_enough, parse_level, strictest
+from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import bridge
@@ -256,7 +256,7 @@ class ConsistencyGuarantees:
         voters = await self.voters()
         gaps = voters.exclusions_for_read(path)
         responded = (done & self.positions.voting_nodes() - gaps.unsure) | voters.here
-        return is_enough("quorum", responded, voters.members - gaps.absent, voters.own)
+        return is_level_satisfied("quorum", responded, voters.members - gaps.absent, voters.own)
 
     def peer_lag(self, node_id: int) -> PeerLag | None:
         """Return a peer's replication lag; None if it has reported no position. Blocking."""

@@ -23,7 +23,7 @@ from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.consistency import Level, is_enough
+from aeorsync.core.replication.consistency import Level, is_level_satisfied
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.write_permissions import Filters
@@ -110,7 +110,7 @@ class Voters(msgspec.Struct, frozen=True):
         return {
             QuorumExclusions(self.members - nodes, self.unknown_path_exclusions.unsure)
             for nodes in groups
-            if is_enough(level, nodes, nodes, self.own)  # else it was refused there
+            if is_level_satisfied(level, nodes, nodes, self.own)  # else it was refused there
         }
 
     def _exclusions_for_key(self, key: bytes) -> QuorumExclusions:

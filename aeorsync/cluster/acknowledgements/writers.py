@@ -17,7 +17,7 @@ from typing import Final
 
 from aeorsync.cluster.acknowledgements.voters import Nodes, PeerPositions, QuorumExclusions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.core.replication.consistency import Level, count_needed, is_enough, strictest
+from aeorsync.core.replication.consistency import Level, count_needed, is_level_satisfied, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
 from aeorsync.storage.commit.draft import Draft
 
@@ -143,7 +143,7 @@ class WaitingWriters:
         reachable = self._positions.reachable() | voters.here
         for exclusion in exclusions:
             asked, present = voters.members - exclusion.absent, reachable - exclusion.unsure
-            if not is_enough(level, present, asked, voters.own):
+            if not is_level_satisfied(level, present, asked, voters.own):
                 others = len(present & asked - {voters.own})
                 there = f"only {_format_other_nodes(others)}" if others else "no other node"
                 raise QuorumError(
@@ -211,7 +211,7 @@ class WaitingWriters:
     def _has_enough_acknowledgements(self, writer: WaitingWriter) -> bool:
         voters = self.voters
         return all(
-            is_enough(
+            is_level_satisfied(
                 writer.level,
                 self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
                 | voters.here,

@@ -4,7 +4,7 @@ from itertools import combinations, product
 
 import pytest
 
-from aeorsync.core.replication.consistency import Level, is_enough, parse_level, strictest
+from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
 from aeorsync.errors import BadRequestError
 
 
@@ -19,7 +19,7 @@ def test_a_level_is_a_word_or_a_number(text: str, level: Level) -> None:
 @pytest.mark.parametrize("voters", [{1}, {2}, {1, 2}, {1, 2, 3}, {2, 3, 4, 5}, {1, 2, 3, 4, 5}])
 def test_two_majorities_have_a_node_in_common(voters: set[int]) -> None:
     groups = [set(some) for size in range(1, 7) for some in combinations(range(1, 7), size)]
-    majorities = [one for one in groups if is_enough("quorum", one, voters, 1)]
+    majorities = [one for one in groups if is_level_satisfied("quorum", one, voters, 1)]
     assert all(one & other & voters for one, other in product(majorities, repeat=2))
 
 
@@ -37,7 +37,7 @@ def test_each_level_requires_the_expected_number_of_four_voters(level: Level, fe
     enough = [
         count
         for count in range(1, 5)
-        if is_enough(level, {*range(1, count + 1), 8, 9}, voters, own=1)
+        if is_level_satisfied(level, {*range(1, count + 1), 8, 9}, voters, own=1)
     ]
     assert enough == list(range(fewest, 5))
 
