@@ -17,7 +17,7 @@ from typing import Final
 
 from aeorsync.cluster.acknowledgements.voters import Nodes, PeerPositions, QuorumExclusions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.core.replication.consistency import Level, count_needed, is_level_satisfied, strictest
+from aeorsync.core.replication.consistency import Level, required_voters, is_level_satisfied, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
 from aeorsync.storage.commit.draft import Draft
 
@@ -261,4 +261,4 @@ def _format_level(level: Level) -> str:
 def _format_needed_nodes(level: Level, voters: int) -> str:
     if isinstance(level, int):
         return _format_other_nodes(level)
-    return f"{count_needed(level, voters)} of {_format_node_count(voters)}"
+    return f"{required_voters(level, voters)} of {_format_node_count(voters)}"

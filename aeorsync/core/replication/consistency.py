@@ -47,7 +47,7 @@ def strictest(one: Level, other: Level) -> Level:
     return max(one, other, key=_rank)
 
 
-def count_needed(level: Level, voters: int) -> int:
+def required_voters(level: Level, voters: int) -> int:
     """Return how many voters must hold a write, including the node that accepted it."""
     if isinstance(level, int):
         return level + 1
@@ -63,7 +63,7 @@ def is_level_satisfied(level: Level, holders: AbstractSet[int], voters: Abstract
     present = holders & voters
     if isinstance(level, int):
         return len(present - {own}) >= level
-    return len(present) >= count_needed(level, len(voters))
+    return len(present) >= required_voters(level, len(voters))
 
 
 def _rank(level: Level) -> tuple[int, int]:
