@@ -35,7 +35,7 @@ from aeorsync.errors import DECODE_ERRORS
 
 _TAG = b"aeorsync page 1\0"
 _FIXED = struct.Struct(">16sQQB")
-_MAX_PRINTED = 2 * MAX_PATH
+_MAX_TEXT_LENGTH = 2 * MAX_PATH
 _BASE64_PATTERN = re.compile(r"[A-Za-z0-9_-]+\Z")
 _HEX = re.compile(r"(?:[0-9a-f]{2})+\Z")
 
@@ -78,7 +78,7 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
     now needs. A cursor without a mark is valid under every filter.
     """
     plain, _, theirs = text.partition(".")
-    if len(plain) > _MAX_PRINTED or len(plain) % 4 == 1 or not _BASE64_PATTERN.match(plain):
+    if len(plain) > _MAX_TEXT_LENGTH or len(plain) % 4 == 1 or not _BASE64_PATTERN.match(plain):
         return None
     raw = base64.urlsafe_b64decode(plain + "=" * (-len(plain) % 4))
     try:
@@ -97,7 +97,7 @@ def format_hex(cursor: Cursor) -> str:
 
 def parse_hex(text: str) -> Cursor | None:
     """Return the cursor that `format_hex` printed; None for any other text, also for a root."""
-    if len(text) > _MAX_PRINTED + 2 * _FIXED.size or not _HEX.match(text):
+    if len(text) > _MAX_TEXT_LENGTH + 2 * _FIXED.size or not _HEX.match(text):
         return None
     raw = bytes.fromhex(text)
     if len(raw) < _FIXED.size:
