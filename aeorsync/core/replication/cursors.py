@@ -34,7 +34,7 @@ from aeorsync.core.paths import MAX_PATH
 from aeorsync.errors import DECODE_ERRORS
 
 _TAG = b"aeorsync page 1\0"
-_FIXED = struct.Struct(">16sQQB")
+_HEX_HEADER = struct.Struct(">16sQQB")
 _MAX_TEXT_LENGTH = 2 * MAX_PATH
 _BASE64_PATTERN = re.compile(r"[A-Za-z0-9_-]+\Z")
 _HEX = re.compile(r"(?:[0-9a-f]{2})+\Z")
@@ -91,18 +91,18 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
 
 def format_hex(cursor: Cursor) -> str:
     """Return the hex token, which stands in place of a root in JSON."""
-    fixed = _FIXED.pack(_TAG, cursor.epoch, cursor.seq, cursor.phase)
+    fixed = _HEX_HEADER.pack(_TAG, cursor.epoch, cursor.seq, cursor.phase)
     return (fixed + cursor.key).hex()
 
 
 def parse_hex(text: str) -> Cursor | None:
     """Return the cursor that `format_hex` printed; None for any other text, also for a root."""
-    if len(text) > _MAX_TEXT_LENGTH + 2 * _FIXED.size or not _HEX.match(text):
+    if len(text) > _MAX_TEXT_LENGTH + 2 * _HEX_HEADER.size or not _HEX.match(text):
         return None
     raw = bytes.fromhex(text)
-    if len(raw) < _FIXED.size:
+    if len(raw) < _HEX_HEADER.size:
         return None
-    tag, epoch, seq, phase = _FIXED.unpack_from(raw)
-    key = raw[_FIXED.size :]
+    tag, epoch, seq, phase = _HEX_HEADER.unpack_from(raw)
+    key = raw[_HEX_HEADER.size :]
     is_ours = tag == _TAG and max(epoch, seq) < 1 << 63 and phase <= max(Phase)
     return Cursor(epoch, seq, Phase(phase), key) if is_ours else None
