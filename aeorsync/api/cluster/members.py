@@ -17,7 +17,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.scope import ALL, PeerScope
-from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import (
@@ -78,7 +78,7 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
     zone: str | None
     topology: Topology | None
     is_linked: bool
-    presence: Presence | None
+    presence: Availability | None
     phi: float | None
     replica_only: bool
     reject_local_writes: bool
@@ -224,9 +224,9 @@ def _state(
     )
 
 
-def _presence(node: Node, member: Membership, link: PeerState | None) -> Presence | None:
+def _presence(node: Node, member: Membership, link: PeerState | None) -> Availability | None:
     if member.is_removed:
-        return Presence.REMOVED
+        return Availability.REMOVED
     if member.node_id == node.member.node_id:
-        return Presence.ACTIVE
+        return Availability.ACTIVE
     return None if link is None else link.presence

@@ -22,7 +22,7 @@ from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
-from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -98,7 +98,7 @@ class ConsistencyGuarantees:
         if link is None:
             return is_listening
         is_pushed_to = link.is_active and link.pusher.is_needed
-        return (is_listening or is_pushed_to) and link.presence.state is Presence.ACTIVE
+        return (is_listening or is_pushed_to) and link.presence.state is Availability.ACTIVE
 
     def _wake_event_streams(self) -> None:
         """Wake the event streams of all peers."""

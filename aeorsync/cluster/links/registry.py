@@ -43,7 +43,7 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
-from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
@@ -122,7 +122,7 @@ class LinkRegistry:
             if link.is_active
             and link.record.pulls
             and not link.record.is_filtered
-            and link.presence.state is Presence.ACTIVE
+            and link.presence.state is Availability.ACTIVE
         }
 
     def note_call(self, node_id: int) -> None:

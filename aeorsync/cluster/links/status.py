@@ -23,7 +23,7 @@ from aeorsync.cluster.peers.records import LinkRecord, PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import (
     DetectorSettings,
     FailureDetector,
-    Presence,
+    Availability,
 )
 from aeorsync.core.replication.peer_state import ClockEstimate, LinkEvent, LinkState, next_state
 from aeorsync.runtime.clock import WallClock
@@ -218,7 +218,7 @@ class PeerPresence:
         self._tell = tell
 
     @property
-    def state(self) -> Presence:
+    def state(self) -> Availability:
         """The peer's presence according to the failure detector."""
         return self._detector.presence
 

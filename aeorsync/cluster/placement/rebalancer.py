@@ -23,7 +23,7 @@ from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
 from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.core.versions import Content
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
@@ -165,7 +165,7 @@ class Rebalancer:
         failed = frozenset(
             link.record.peer_id
             for link in self._links().values()
-            if link.presence.state is Presence.FAILED
+            if link.presence.state is Availability.FAILED
             and (link.presence.silence_s or 0.0) > self._replace_after_s
         )
         if failed == self._placement.failed:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from aeorsync.adapters.aeordb.book import AeordbPeerBook
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.cluster.links.status import PeerPresence
-from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
+from aeorsync.core.replication.failure_detector import DetectorSettings, Availability
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
 from tests.tools.simulation.loop import Loop
@@ -26,7 +26,7 @@ class _Healthy:
 
 
 def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
-    told: list[Presence] = []
+    told: list[Availability] = []
 
     async def main() -> None:
         presence = PeerPresence(DetectorSettings(), lambda: told.append(presence.state))
@@ -44,11 +44,11 @@ def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
             await session.unsettled()
             await pass_by(INTERVAL_S)
         await session.unsettled()
-        assert told == [Presence.ACTIVE]
+        assert told == [Availability.ACTIVE]
         await pass_by(3 * INTERVAL_S)
-        assert told == [Presence.ACTIVE]
+        assert told == [Availability.ACTIVE]
         await pass_by(20)
-        assert told == [Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED]
+        assert told == [Availability.ACTIVE, Availability.SUSPECTED, Availability.FAILED]
 
     loop = Loop()
     try:
