@@ -59,7 +59,7 @@ from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
-from aeorsync.core.replication.knowledge import Knowledge, is_within, merge_vectors
+from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
@@ -481,7 +481,7 @@ async def _compare_once(
     header = (await remote.fetch_tree_nodes([])).header
     lives, graves = _roots(header)
     ours = repository.known_versions()
-    is_sure = not header.away and (apart or is_within(ours, known))
+    is_sure = not header.away and (apart or is_subset(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
     judge = partial(decide_outcome, apart=apart)
     await _diff_tree_with_peer(

@@ -30,7 +30,7 @@ from aeorsync.core.replication.knowledge import (
     acknowledged_knowledge,
     deleted_at_ms,
     is_tombstone,
-    is_within,
+    is_subset,
     knows_all_versions,
     knows_past,
     to_vector,
@@ -193,7 +193,7 @@ class TombstoneCollector:
         with self._repository.view() as view:
             acks = self._members.acks(view)
             ours = dict(acks[self._node].vector) if self._node in acks else None
-            is_retracted = ours is not None and not is_within(ours, known)
+            is_retracted = ours is not None and not is_subset(ours, known)
             # A new member has to publish its knowledge, too: others wait for it, even if it never
             # gets the tombstones in question.
             is_late = ours is None and self._node in members and bool(acks)

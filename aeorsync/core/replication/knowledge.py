@@ -53,7 +53,7 @@ def merge_vectors(one: Vector, other: Vector) -> Vector:
     return tuple(sorted(merge_knowledge(dict(one), dict(other)).items()))
 
 
-def is_within(some: Knowledge, all_: Knowledge) -> bool:
+def is_subset(some: Knowledge, all_: Knowledge) -> bool:
     """Whether ``all_`` has everything that ``some`` has."""
     return all(all_.get(incarnation, 0) >= n for incarnation, n in some.items())
 
@@ -65,7 +65,7 @@ def knows_all_versions(knowledge: Knowledge, entry: Entry) -> bool:
 
 def knows_past(knowledge: Knowledge, entry: Entry) -> bool:
     """Whether every version of an entry is known, and everything that its writers had seen."""
-    return is_within(dict(entry.context), knowledge)
+    return is_subset(dict(entry.context), knowledge)
 
 
 def is_tombstone(entry: Entry) -> bool:
@@ -87,7 +87,7 @@ def acknowledged_knowledge(
     exceeds ours.
     """
     known = [dict(acks[node].vector) if node in acks else {} for node in members]
-    return [vector if is_within(vector, ours) else {} for vector in known]
+    return [vector if is_subset(vector, ours) else {} for vector in known]
 
 
 def to_vector(knowledge: Knowledge) -> Vector | None:

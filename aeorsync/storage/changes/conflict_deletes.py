@@ -25,7 +25,7 @@ from functools import reduce
 
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.replication.knowledge import is_within, merge_vectors
+from aeorsync.core.replication.knowledge import is_subset, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import state_of
@@ -63,7 +63,7 @@ def is_already_deleted(draft: Draft, path: TreePath, entry: Entry, base: Vector 
     return any(
         version.vector == base
         if version.deleted
-        else is_within(known, dict(version.vector))
+        else is_subset(known, dict(version.vector))
         and was_rewritten(draft.entry, to_key(path), version)
         for version in entry.versions
     )

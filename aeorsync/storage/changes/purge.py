@@ -29,7 +29,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.knowledge import Knowledge, is_within
+from aeorsync.core.replication.knowledge import Knowledge, is_subset
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
 from aeorsync.core.versions import EMPTY_CONTENT_HASH, Dot, Entry, Kind, Version, decode_entry
@@ -226,7 +226,7 @@ def is_version_purged(
 def _is_covered_deletion(version: Version, seen: Mapping[int, int]) -> bool:
     """Whether a version is the deletion of a file or symlink that a vector covers."""
     is_deletion = version.deleted and has_content(version) and bool(version.vector)
-    return is_deletion and is_within(dict(version.vector), seen)
+    return is_deletion and is_subset(dict(version.vector), seen)
 
 
 def _list_child_keys(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:

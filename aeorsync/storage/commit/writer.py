@@ -22,7 +22,7 @@ import msgspec
 
 from aeorsync.core.equivalent_paths import KDF_KEY_ENDING
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.replication.knowledge import Knowledge, is_within, merge_knowledge
+from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_knowledge
 from aeorsync.core.versions import Dot
 from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
@@ -120,7 +120,7 @@ class KnowledgeTracker:
     def learn(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge after all its entries have been applied; durable on return."""
         with self._read():
-            if not is_within(theirs, self._learnt):
+            if not is_subset(theirs, self._learnt):
                 learnt = merge_knowledge(self._learnt, theirs)
                 _LEARNT.write(self._store, learnt)
                 self._learnt = learnt
