@@ -32,7 +32,7 @@ from aeorsync.core.replication.knowledge import (
     is_tombstone,
     is_subset,
     knows_all_versions,
-    knows_past,
+    knows_all_ancestors,
     to_vector,
 )
 from aeorsync.core.versions import Entry, decode_entry
@@ -205,7 +205,7 @@ class TombstoneCollector:
                 if (
                     not is_tombstone(entry)
                     or deleted_at_ms(entry) > limit
-                    or not knows_past(known, entry)
+                    or not knows_all_ancestors(known, entry)
                 ):
                     continue
                 if all(knows_all_versions(vector, entry) for vector in vectors):

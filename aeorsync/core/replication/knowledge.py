@@ -63,7 +63,7 @@ def knows_all_versions(knowledge: Knowledge, entry: Entry) -> bool:
     return all(knowledge.get(v.incarnation, 0) >= v.n for v in entry.versions)
 
 
-def knows_past(knowledge: Knowledge, entry: Entry) -> bool:
+def knows_all_ancestors(knowledge: Knowledge, entry: Entry) -> bool:
     """Whether every version of an entry is known, and everything that its writers had seen."""
     return is_subset(dict(entry.context), knowledge)
 
