@@ -60,7 +60,7 @@ from aeorsync.cluster.pull.plan import (
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, format_cursor, parse_cursor
-from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
+from aeorsync.core.replication.knowledge import Knowledge, is_valid_knowledge, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import (
@@ -448,7 +448,7 @@ class PushReceiver:
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge
         takes_everything = not (any(filters) or complete.problems)
-        if knowledge is not None and takes_everything and is_vector(knowledge):
+        if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
             await bridge.run(repository.add_knowledge, dict(knowledge))
         return msgspec.structs.replace(
             reply,

@@ -14,7 +14,7 @@ import msgspec
 
 from aeorsync.core.hashing import HASH_SIZE, Buffer
 from aeorsync.core.hashing import node_id as tree_node_id
-from aeorsync.core.replication.knowledge import is_vector
+from aeorsync.core.replication.knowledge import is_valid_knowledge
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, UnavailableError
 from aeorsync.remote import framed
 from aeorsync.remote.connection import Connection
@@ -379,7 +379,7 @@ def read_diff_page(address: str, frames: Sequence[Frame]) -> DiffPage:
         end = msgspec.msgpack.decode(frames[-1].payload, type=DiffEnd)
     except DECODE_ERRORS as error:
         raise BadRequestError(f"{address} sent a malformed page: {error}") from error
-    if end.knowledge is not None and not is_vector(end.knowledge):
+    if end.knowledge is not None and not is_valid_knowledge(end.knowledge):
         raise BadRequestError(f"{address} sent an invalid knowledge vector")
     parts = [frame.payload for frame in frames if frame.kind is Kind.ENTRIES]
     inline = [parse_chunk(frame.payload) for frame in frames if frame.kind is Kind.CHUNK]

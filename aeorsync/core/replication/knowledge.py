@@ -95,6 +95,6 @@ def to_vector(knowledge: Knowledge) -> Vector | None:
     return tuple(sorted(knowledge.items())) if len(knowledge) <= MAX_KNOWLEDGE else None
 
 
-def is_vector(vector: Vector) -> bool:
+def is_valid_knowledge(vector: Vector) -> bool:
     """Whether a vector from a peer has the form of knowledge: sorted, in range, not too long."""
     return is_valid_vector(vector, MAX_KNOWLEDGE)

@@ -23,7 +23,7 @@ import msgspec
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name, to_key
-from aeorsync.core.replication.knowledge import Ack, is_vector
+from aeorsync.core.replication.knowledge import Ack, is_valid_knowledge
 from aeorsync.core.versions import Entry, Version
 from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -219,7 +219,7 @@ class Members:
             ack = msgspec.msgpack.decode(data or b"", type=Ack)
         except DECODE_ERRORS:
             return None
-        is_good = str(ack.node_id) == name(child.path) and is_vector(ack.vector)
+        is_good = str(ack.node_id) == name(child.path) and is_valid_knowledge(ack.vector)
         return ack if is_good else None
 
 

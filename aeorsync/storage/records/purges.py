@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, is_inside, join, to_key
-from aeorsync.core.replication.knowledge import Knowledge, is_vector
+from aeorsync.core.replication.knowledge import Knowledge, is_valid_knowledge
 from aeorsync.core.versions import Dot, Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import (
     DECODE_ERRORS,
@@ -273,6 +273,6 @@ def parse_purge(data: bytes) -> tuple[Vector, PreservedVersions]:
     except DECODE_ERRORS as error:
         raise BadRequestError("the record of a purge cannot be read") from error
     seen, current = (record, None) if isinstance(record, tuple) else (record.seen, record.current)
-    if not is_vector(seen):
+    if not is_valid_knowledge(seen):
         raise BadRequestError("the record of a purge lists no valid versions")
     return seen, current
