@@ -41,7 +41,7 @@ from aeorsync.cluster.peers.records import Direction, PeerState
 from aeorsync.core.addresses import expand_address, parse_address
 from aeorsync.core.auth.serials import parse_serial
 from aeorsync.core.hlc import wall_ms
-from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.start_times import parse_start
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.errors import (
@@ -240,7 +240,7 @@ def _connection(
         database_sockets=[
             DatabaseSocket(
                 database=database,
-                connected=peer.state == LinkState.ACTIVE.value,
+                connected=peer.state == ConnectionState.ACTIVE.value,
                 latency=peer.round_trip_ms,
                 nodes=[peer.called],
                 lastCommitConfirmed=_format_date(max(sent.last_at, peer.last_push_at or 0)),

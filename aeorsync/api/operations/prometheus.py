@@ -23,7 +23,7 @@ from aeorsync.cluster.peers.lag import lag_ms
 from aeorsync.cluster.peers.sync_stats import CycleTotals
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.replication.failure_detector import Availability
-from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search.search import SearchState
 from aeorsync.storage.records.sync_history import DIRECTIONS, STATUSES
@@ -146,8 +146,8 @@ def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
     for number, peer in {peer.node_id: peer for peer in facts.peers}.items():
         name = (str(number),)
         info.add_metric((*name, peer.label or facts.names.get(number) or peer.address), 1)
-        shown = peer.state if peer.enabled else LinkState.PAUSED.value
-        for word in LinkState:
+        shown = peer.state if peer.enabled else ConnectionState.PAUSED.value
+        for word in ConnectionState:
             state.add_metric((*name, word.value), int(word.value == shown))
         for here in _PRESENCES:
             presence.add_metric((*name, here.value), int(here is peer.presence))

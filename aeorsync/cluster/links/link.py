@@ -25,7 +25,7 @@ from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
-from aeorsync.core.replication.peer_state import LinkEvent, LinkState
+from aeorsync.core.replication.peer_state import LinkEvent, ConnectionState
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
 from aeorsync.remote.peer import PeerClient
@@ -92,7 +92,7 @@ class Link:
     @property
     def is_active(self) -> bool:
         """Whether data may flow."""
-        return self.status.state is LinkState.ACTIVE
+        return self.status.state is ConnectionState.ACTIVE
 
     @property
     def compression(self) -> Encoding:

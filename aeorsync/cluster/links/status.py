@@ -25,7 +25,7 @@ from aeorsync.core.replication.failure_detector import (
     FailureDetector,
     Availability,
 )
-from aeorsync.core.replication.peer_state import ClockEstimate, LinkEvent, LinkState, next_state
+from aeorsync.core.replication.peer_state import ClockEstimate, LinkEvent, ConnectionState, next_state
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
@@ -47,7 +47,7 @@ class LinkStatus:
 
     def __init__(self, wall: WallClock, *, is_paused: bool) -> None:
         """Begin as paused or disconnected, without results."""
-        self.state = LinkState.PAUSED if is_paused else LinkState.DISCONNECTED
+        self.state = ConnectionState.PAUSED if is_paused else ConnectionState.DISCONNECTED
         self.clock = ClockEstimate()
         self.cycles = SyncStatus()
         # When this node last had all of the peer's changes; None if never.
@@ -76,7 +76,7 @@ class LinkStatus:
             return
         was_forced = self.is_forced
         # An unanswered probe says nothing about the clocks, so a forced link stays forced.
-        is_unclear = event is LinkEvent.PROBE_FAILED and state is LinkState.ACTIVE
+        is_unclear = event is LinkEvent.PROBE_FAILED and state is ConnectionState.ACTIVE
         self.is_forced = event is LinkEvent.FORCED or (was_forced and is_unclear)
         if self.is_forced and not was_forced:
             _log.warning(
@@ -88,7 +88,7 @@ class LinkStatus:
         if state is not self.state:
             self._since = self._wall.now_ms()
             self.state = state
-            if state is not LinkState.ACTIVE:
+            if state is not ConnectionState.ACTIVE:
                 # Without a connection, this node is not notified of changes.
                 self.behind_since = self.behind_since or self._since
             _log.info(
@@ -96,7 +96,7 @@ class LinkStatus:
             )
         if is_unclear:
             return
-        is_plain = state is LinkState.ACTIVE and not self.is_forced
+        is_plain = state is ConnectionState.ACTIVE and not self.is_forced
         self._reason = None if is_plain else reason
 
     def restore_last_sync(self, synced_at: int | None) -> None:
@@ -159,8 +159,8 @@ class LinkStatus:
     def to_peer_state(self, record: LinkRecord) -> PeerState:
         """Return status and record together, as the API shows them."""
         is_known = self.clock.samples > 0
-        is_paused = self.state is LinkState.PAUSED
-        shown = LinkState.DISCONNECTED if is_paused else self.state
+        is_paused = self.state is ConnectionState.PAUSED
+        shown = ConnectionState.DISCONNECTED if is_paused else self.state
         return PeerState(
             node_id=record.peer_id,
             address=record.address,
@@ -195,11 +195,11 @@ class LinkStatus:
         if record.pulls:
             return self._behind_offers(self.behind_since)
         # This node pulls nothing, but without a connection it cannot push either.
-        return None if self.state is LinkState.ACTIVE else self._since
+        return None if self.state is ConnectionState.ACTIVE else self._since
 
     def _behind_offers(self, behind_since: int | None) -> int | None:
         """Correct ``behind_since`` for a peer that pushes because this node cannot reach it."""
-        if self.offered_at is None or behind_since is None or self.state is LinkState.ACTIVE:
+        if self.offered_at is None or behind_since is None or self.state is ConnectionState.ACTIVE:
             return behind_since
         # A push from before the connection was lost does not show that the peer still pushes.
         is_fresh = self._since <= self.offered_at > self._wall.now_ms() - OFFER_MS

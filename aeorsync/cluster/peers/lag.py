@@ -16,7 +16,7 @@ from typing import Final
 
 from aeorsync.cluster.peers.records import Direction, PeerState
 from aeorsync.core.globs import Filter
-from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.replication.peer_state import ConnectionState
 
 LAGGY_MS: Final = 5_000
 UNHEALTHY_MS: Final = 10_000
@@ -45,7 +45,7 @@ def lag_ms(peer: PeerState, now_ms: int) -> int:
 
     An active link with automatic sync turned off has no lag.
     """
-    is_manual = peer.state == LinkState.ACTIVE.value and not peer.auto_sync
+    is_manual = peer.state == ConnectionState.ACTIVE.value and not peer.auto_sync
     return 0 if peer.behind_since is None or is_manual else max(0, now_ms - peer.behind_since)
 
 
@@ -62,7 +62,7 @@ def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> Syn
             continue
         lag = lag_ms(peer, now_ms)
         waited = min(lag, max(0, now_ms - started_ms))
-        flows = peer.state == LinkState.ACTIVE.value
+        flows = peer.state == ConnectionState.ACTIVE.value
         flows = flows and peer.sync_status.consecutive_failures == 0
         if flows:
             lags.append(lag)
@@ -105,5 +105,5 @@ def _has_more(peer: PeerState, now_ms: int) -> bool:
     """Return whether the link is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
-    is_soon = peer.state == LinkState.ACTIVE.value or now_ms - peer.since < RECONNECT_GRACE_MS
+    is_soon = peer.state == ConnectionState.ACTIVE.value or now_ms - peer.since < RECONNECT_GRACE_MS
     return peer.behind_since is not None and is_soon

@@ -31,7 +31,7 @@ from itertools import pairwise
 from aeorsync.core.hlc import MAX_AHEAD_MS
 
 
-class LinkState(Enum):
+class ConnectionState(Enum):
     """The state of a peer connection. The value is displayed to users."""
 
     DISCONNECTED = "disconnected"
@@ -53,8 +53,8 @@ class LinkEvent(Enum):
     RESUMED = "a person takes that back"
 
 
-_D, _H, _A, _P = LinkState
-_TABLE: dict[LinkEvent, tuple[LinkState | None, ...]] = {
+_D, _H, _A, _P = ConnectionState
+_TABLE: dict[LinkEvent, tuple[ConnectionState | None, ...]] = {
     LinkEvent.CONNECTED: (_H, None, None, None),
     LinkEvent.CLOCK_SETTLED: (None, _A, _A, None),
     LinkEvent.CLOCK_OFF: (None, _H, _H, None),
@@ -64,28 +64,28 @@ _TABLE: dict[LinkEvent, tuple[LinkState | None, ...]] = {
     LinkEvent.PAUSED: (_P, _P, _P, _P),
     LinkEvent.RESUMED: (_D, _H, _A, _D),
 }
-_COLUMN = {state: column for column, state in enumerate(LinkState)}
+_COLUMN = {state: column for column, state in enumerate(ConnectionState)}
 
 
-def next_state(state: LinkState, event: LinkEvent) -> LinkState | None:
+def next_state(state: ConnectionState, event: LinkEvent) -> ConnectionState | None:
     """Return the state after an event; None when the event changes nothing in this state."""
     return _TABLE[event][_COLUMN[state]]
 
 
 def render_state_diagram() -> str:
     """Return the table as a Mermaid diagram; events between the same two states share an arrow."""
-    arrows: dict[tuple[LinkState, LinkState], list[str]] = {}
+    arrows: dict[tuple[ConnectionState, ConnectionState], list[str]] = {}
     for event, row in _TABLE.items():
-        for state, after in zip(LinkState, row, strict=True):
+        for state, after in zip(ConnectionState, row, strict=True):
             if after is not None:
                 arrows.setdefault((state, after), []).append(event.name)
     lines = [
         f"    {state.value} --> {after.value}: {', '.join(arrows[state, after])}"
-        for state in LinkState
-        for after in LinkState
+        for state in ConnectionState
+        for after in ConnectionState
         if (state, after) in arrows
     ]
-    return "\n".join(("stateDiagram-v2", f"    [*] --> {LinkState.DISCONNECTED.value}", *lines))
+    return "\n".join(("stateDiagram-v2", f"    [*] --> {ConnectionState.DISCONNECTED.value}", *lines))
 
 
 def render_event_legend() -> str:

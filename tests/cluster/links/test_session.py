@@ -13,7 +13,7 @@ from aeorsync.cluster.links import session
 from aeorsync.cluster.links.session import BURST
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.push import PushPolicy
-from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.remote import connection
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS
 from aeorsync.storage.repository import Repository
@@ -123,7 +123,7 @@ async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
         peer.clock_ms = lambda: NOW - 90_000
         while link.is_active:
             await beat(peer)
-        assert link.status.state is LinkState.HONEYMOON
+        assert link.status.state is ConnectionState.HONEYMOON
         await until(lambda: not peer.listeners)
         put(peer.repository, "/a", b"one")
         await beat(peer)
@@ -145,7 +145,7 @@ async def test_failed_probe_extends_the_honeymoon_and_is_reported(
     peer.clock_ms = second_to_none
     async with linked(ours, peer) as link:
         await until(lambda: "probe failed" in (link.peer_state().reason or ""))
-        assert link.status.state is LinkState.HONEYMOON
+        assert link.status.state is ConnectionState.HONEYMOON
         assert "busy" in (link.peer_state().reason or "")
         assert peer.asked("/sync/diff") == []
         peer.status.clear()
@@ -159,7 +159,7 @@ async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
     monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", -1)
     async with linked(ours, peer) as link:
         await until(lambda: "round trips differ" in (link.peer_state().reason or ""))
-        assert link.status.state is LinkState.HONEYMOON
+        assert link.status.state is ConnectionState.HONEYMOON
         assert peer.asked("/sync/diff") == []
         monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", 1000)
         await until(lambda: link.is_active)
@@ -207,7 +207,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
             peer.clock_ms = wrong
             while link.is_active:
                 await beat(peer)
-        await until(lambda: link.status.state is LinkState.HONEYMOON)
+        await until(lambda: link.status.state is ConnectionState.HONEYMOON)
 
 
 async def test_force_is_not_reported_when_the_peer_clock_is_correct(

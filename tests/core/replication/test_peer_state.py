@@ -6,14 +6,14 @@ from aeorsync.core.replication.peer_state import (
     MAX_JITTER_MS,
     ClockSample,
     LinkEvent,
-    LinkState,
+    ConnectionState,
     estimate_peer_clock,
     next_state,
     render_state_diagram,
     unsettled_reason,
 )
 
-DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = LinkState
+DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = ConnectionState
 
 # The table of the module once more, as a person would say it; what is not here has no place.
 STEPS = {
@@ -32,8 +32,8 @@ STEPS = {
 }
 
 
-@pytest.mark.parametrize("state", LinkState)
-def test_every_event_in_every_state_does_what_the_table_says(state: LinkState) -> None:
+@pytest.mark.parametrize("state", ConnectionState)
+def test_every_event_in_every_state_does_what_the_table_says(state: ConnectionState) -> None:
     """So nothing leads to active without a connection and a settled or overruled clock."""
     said = {name: after for after, names in STEPS[state].items() for name in names.split()}
     found = {event.name: after for event in LinkEvent if (after := next_state(state, event))}
@@ -110,6 +110,6 @@ def test_the_diagram_has_an_arrow_for_every_cell_of_the_table() -> None:
         for event in line.partition(": ")[2].split(", ")
     }
     steps = (
-        (state, event, next_state(state, event)) for state, event in product(LinkState, LinkEvent)
+        (state, event, next_state(state, event)) for state, event in product(ConnectionState, LinkEvent)
     )
     assert drawn == {(s.value, after.value, e.name) for s, e, after in steps if after is not None}

@@ -18,7 +18,7 @@ import msgspec
 
 from aeorsync.cluster.member import Member
 from aeorsync.core.paths import parse
-from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
@@ -187,7 +187,7 @@ class Whole(Small):
         for peer in live.member.peers():
             if peer.address == address(server):
                 just_left = self.nodes[asker - 1].clock.now_ms() - peer.since < 1000
-                if peer.state != LinkState.ACTIVE.value and not just_left:
+                if peer.state != ConnectionState.ACTIVE.value and not just_left:
                     self.history.broken = self.history.broken or BrokenError(
                         f"{path} from node {asker} to {server} over a link that is {peer.state}"
                     )
