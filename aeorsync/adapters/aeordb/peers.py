@@ -67,7 +67,7 @@ from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, parse_hex
-from aeorsync.core.replication.peer_state import LinkEvent
+from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.core.versions import Entry, Kind, covers
 from aeorsync.errors import AeorError
 from aeorsync.remote.peer import PeerClient
@@ -170,7 +170,7 @@ class AeordbPeers:
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:
             await link.record_node_id(peer.node_id)
-        link.step(LinkEvent.CONNECTED, "looking how it is")
+        link.step(ConnectionEvent.CONNECTED, "looking how it is")
         return AeordbSession(link, peer, self._book)
 
     async def note_missing_chunks(self) -> None:

@@ -25,7 +25,7 @@ from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
-from aeorsync.core.replication.peer_state import LinkEvent, ConnectionState
+from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
 from aeorsync.remote.peer import PeerClient
@@ -185,12 +185,12 @@ class Link:
     def pause(self) -> None:
         """Mark this link, which must not be connected, as paused."""
         self.is_forced = False
-        self.step(LinkEvent.PAUSED, "paused")
+        self.step(ConnectionEvent.PAUSED, "paused")
 
     def resume(self) -> None:
         """Mark this paused link as disconnected, so that it may be connected again."""
         self._is_stopped = False
-        self.step(LinkEvent.RESUMED, "not tried yet")
+        self.step(ConnectionEvent.RESUMED, "not tried yet")
 
     # Called by the connection
 
@@ -199,7 +199,7 @@ class Link:
         self._hurry.clear()
         self.status.note_attempt()
 
-    def step(self, event: LinkEvent, reason: str | None = None) -> None:
+    def step(self, event: ConnectionEvent, reason: str | None = None) -> None:
         """Apply an event to the state of the link; see `LinkStatus.step`."""
         was = self.status.state
         self.status.step(self.record, event, reason)
@@ -220,11 +220,11 @@ class Link:
         """
         if reason is None:
             self.is_forced = False
-            self.step(LinkEvent.CLOCK_SETTLED)
+            self.step(ConnectionEvent.CLOCK_SETTLED)
         elif self.is_forced:
-            self.step(LinkEvent.FORCED, reason)
+            self.step(ConnectionEvent.FORCED, reason)
         else:
-            self.step(LinkEvent.CLOCK_OFF, reason)
+            self.step(ConnectionEvent.CLOCK_OFF, reason)
         return self.is_active
 
     def handle_disconnect(self, error: AeorError, *, is_ours: bool = False) -> None:
@@ -236,7 +236,7 @@ class Link:
         self.may_be_https = isinstance(error, PlainError)
         self.worked.clear()
         self.is_forced = False
-        self.step(LinkEvent.LOST, error.message)
+        self.step(ConnectionEvent.LOST, error.message)
         if not is_ours:
             self.status.note_failure(error.message)
         self._waiters.take().fail(error)

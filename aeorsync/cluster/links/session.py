@@ -38,7 +38,7 @@ from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
     ClockEstimate,
     ClockSample,
-    LinkEvent,
+    ConnectionEvent,
     estimate_peer_clock,
     unsettled_reason,
 )
@@ -237,7 +237,7 @@ class NodeSession:
             try:
                 reply = await self._clock.probe(self._remote)
             except UnavailableError as error:
-                self._link.step(LinkEvent.PROBE_FAILED, error.message)
+                self._link.step(ConnectionEvent.PROBE_FAILED, error.message)
                 return f"a clock probe failed: {error.message}"
             await self._check_identity(reply)
         return self._note_clock()
@@ -248,7 +248,7 @@ class NodeSession:
         await self._link.record_node_id(reply.node_id)
         self._link.presence.record_heartbeat(ANSWER_S)
         self._database = reply.database
-        self._link.step(LinkEvent.CONNECTED, "comparing clocks")
+        self._link.step(ConnectionEvent.CONNECTED, "comparing clocks")
 
     def _note_clock(self) -> str | None:
         """Put the clock estimate into the link's status; return why data may not flow, or None."""
@@ -264,7 +264,7 @@ class NodeSession:
                 await self._clock.probe(self._remote)
             except UnavailableError as error:
                 # Whether the peer is gone is decided by the event stream, when it falls silent.
-                self._link.step(LinkEvent.PROBE_FAILED)
+                self._link.step(ConnectionEvent.PROBE_FAILED)
                 missed += 1
                 if missed < MAX_MISSED:
                     continue

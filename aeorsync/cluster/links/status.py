@@ -25,7 +25,7 @@ from aeorsync.core.replication.failure_detector import (
     FailureDetector,
     Availability,
 )
-from aeorsync.core.replication.peer_state import ClockEstimate, LinkEvent, ConnectionState, next_state
+from aeorsync.core.replication.peer_state import ClockEstimate, ConnectionEvent, ConnectionState, next_state
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
@@ -66,7 +66,7 @@ class LinkStatus:
         self._is_trying = False
         self._reason: str | None = "paused" if is_paused else "not tried yet"
 
-    def step(self, record: LinkRecord, event: LinkEvent, reason: str | None = None) -> None:
+    def step(self, record: LinkRecord, event: ConnectionEvent, reason: str | None = None) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.
 
         ``reason`` says why the link is not active afterwards, or would not be if not forced.
@@ -76,8 +76,8 @@ class LinkStatus:
             return
         was_forced = self.is_forced
         # An unanswered probe says nothing about the clocks, so a forced link stays forced.
-        is_unclear = event is LinkEvent.PROBE_FAILED and state is ConnectionState.ACTIVE
-        self.is_forced = event is LinkEvent.FORCED or (was_forced and is_unclear)
+        is_unclear = event is ConnectionEvent.PROBE_FAILED and state is ConnectionState.ACTIVE
+        self.is_forced = event is ConnectionEvent.FORCED or (was_forced and is_unclear)
         if self.is_forced and not was_forced:
             _log.warning(
                 "link is forced to be active",

@@ -40,7 +40,7 @@ class ConnectionState(Enum):
     PAUSED = "paused"
 
 
-class LinkEvent(Enum):
+class ConnectionEvent(Enum):
     """An event that may change the state of a peer connection."""
 
     CONNECTED = "the peer answered"
@@ -54,20 +54,20 @@ class LinkEvent(Enum):
 
 
 _D, _H, _A, _P = ConnectionState
-_TABLE: dict[LinkEvent, tuple[ConnectionState | None, ...]] = {
-    LinkEvent.CONNECTED: (_H, None, None, None),
-    LinkEvent.CLOCK_SETTLED: (None, _A, _A, None),
-    LinkEvent.CLOCK_OFF: (None, _H, _H, None),
-    LinkEvent.PROBE_FAILED: (_D, _H, _A, None),
-    LinkEvent.LOST: (_D, _D, _D, None),
-    LinkEvent.FORCED: (None, _A, _A, None),
-    LinkEvent.PAUSED: (_P, _P, _P, _P),
-    LinkEvent.RESUMED: (_D, _H, _A, _D),
+_TABLE: dict[ConnectionEvent, tuple[ConnectionState | None, ...]] = {
+    ConnectionEvent.CONNECTED: (_H, None, None, None),
+    ConnectionEvent.CLOCK_SETTLED: (None, _A, _A, None),
+    ConnectionEvent.CLOCK_OFF: (None, _H, _H, None),
+    ConnectionEvent.PROBE_FAILED: (_D, _H, _A, None),
+    ConnectionEvent.LOST: (_D, _D, _D, None),
+    ConnectionEvent.FORCED: (None, _A, _A, None),
+    ConnectionEvent.PAUSED: (_P, _P, _P, _P),
+    ConnectionEvent.RESUMED: (_D, _H, _A, _D),
 }
 _COLUMN = {state: column for column, state in enumerate(ConnectionState)}
 
 
-def next_state(state: ConnectionState, event: LinkEvent) -> ConnectionState | None:
+def next_state(state: ConnectionState, event: ConnectionEvent) -> ConnectionState | None:
     """Return the state after an event; None when the event changes nothing in this state."""
     return _TABLE[event][_COLUMN[state]]
 
@@ -90,7 +90,7 @@ def render_state_diagram() -> str:
 
 def render_event_legend() -> str:
     """Return the meaning of each event of the diagram, as a list in Markdown."""
-    return "\n".join(f"- `{event.name}`: {event.value}" for event in LinkEvent)
+    return "\n".join(f"- `{event.name}`: {event.value}" for event in ConnectionEvent)
 
 
 @dataclass(frozen=True, slots=True)

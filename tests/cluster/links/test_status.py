@@ -11,7 +11,7 @@ from aeorsync.cluster.links.registry import PresenceWatch
 from aeorsync.cluster.links.status import OFFER_MS, LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.core.replication.failure_detector import DetectorSettings, Availability
-from aeorsync.core.replication.peer_state import LinkEvent
+from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, linked, settled, status
 from tests.support.clock import FakeClock
@@ -26,8 +26,8 @@ def active() -> LinkStatus:
     """Return the status of a connection whose peer pushed before it became active."""
     status = LinkStatus(FakeClock(), is_paused=False)
     status.note_offer()
-    status.step(RECORD, LinkEvent.CONNECTED)
-    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+    status.step(RECORD, ConnectionEvent.CONNECTED)
+    status.step(RECORD, ConnectionEvent.CLOCK_SETTLED)
     return status
 
 
@@ -52,7 +52,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
     status.note_attempt()
     status.note_success()
     assert status.to_peer_state(RECORD).behind_since is None
-    status.step(RECORD, LinkEvent.LOST)
+    status.step(RECORD, ConnectionEvent.LOST)
     assert status.to_peer_state(RECORD).behind_since is not None
     status.note_offer()
     assert status.to_peer_state(RECORD).behind_since is None
@@ -69,7 +69,7 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
     status.note_attempt()
     status.note_success()
     assert status.behind_since is None
-    status.step(RECORD, LinkEvent.CLOCK_OFF)
+    status.step(RECORD, ConnectionEvent.CLOCK_OFF)
     assert status.behind_since is not None
 
 

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.replication.peer_state import (
     MAX_JITTER_MS,
     ClockSample,
-    LinkEvent,
+    ConnectionEvent,
     ConnectionState,
     estimate_peer_clock,
     next_state,
@@ -36,7 +36,7 @@ STEPS = {
 def test_every_event_in_every_state_does_what_the_table_says(state: ConnectionState) -> None:
     """So nothing leads to active without a connection and a settled or overruled clock."""
     said = {name: after for after, names in STEPS[state].items() for name in names.split()}
-    found = {event.name: after for event in LinkEvent if (after := next_state(state, event))}
+    found = {event.name: after for event in ConnectionEvent if (after := next_state(state, event))}
     assert found == said | {"PAUSED": PAUSED}
 
 
@@ -110,6 +110,6 @@ def test_the_diagram_has_an_arrow_for_every_cell_of_the_table() -> None:
         for event in line.partition(": ")[2].split(", ")
     }
     steps = (
-        (state, event, next_state(state, event)) for state, event in product(ConnectionState, LinkEvent)
+        (state, event, next_state(state, event)) for state, event in product(ConnectionState, ConnectionEvent)
     )
     assert drawn == {(s.value, after.value, e.name) for s, e, after in steps if after is not None}
