@@ -1,7 +1,7 @@
 """Defines one change of one file, and recognizes renames among such changes.
 
 The tree stores a rename as a deletion and a new path. The two are paired if they are at most
-`PAUSE_MS` apart and have one of these in common, tried in this order:
+`MAX_GAP_MS` apart and have one of these in common, tried in this order:
 
     in common                         the file was
     ---------                         ------------
@@ -19,7 +19,7 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
-PAUSE_MS: Final = 120_000
+MAX_GAP_MS: Final = 120_000
 """Changes that are further apart than this do not belong together."""
 
 Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
@@ -117,7 +117,7 @@ def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange |
 
 def _can_follow(deletion: FileChange, arrival: FileChange) -> bool:
     distance, age = abs(deletion.when - arrival.when), arrival.when - deletion.since
-    if distance > PAUSE_MS or age <= 0 or arrival.key == deletion.key:
+    if distance > MAX_GAP_MS or age <= 0 or arrival.key == deletion.key:
         return False
     # Equal files that were uploaded one after the other are not renames of each other.
     is_duplicate = arrival.content == deletion.content and arrival.mtime != deletion.mtime

@@ -3,7 +3,7 @@
 A *step* holds the changes of one commit. An entry is a run of steps, so entries never overlap, and
 the millisecond before an entry is a restore point.
 
-A *burst* is a run of harmful changes by one author, without a pause of `PAUSE_MS`, that affects
+A *burst* is a run of harmful changes by one author, without a pause of `MAX_GAP_MS`, that affects
 enough files (`_is_damage`). It forms one entry, together with all other changes during that time.
 The start of a burst matters most, so legitimate work just before it is split off in two cases:
 
@@ -23,7 +23,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NO_AUTHOR
-from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, Harm, time_of, without_extension
+from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, Harm, time_of, without_extension
 
 LONGEST_MS: Final = 15 * 60_000
 """Maximum duration of an entry that is not damage."""
@@ -126,7 +126,7 @@ def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
         for author, changes in groupby(harmful, attrgetter("author")):
             by_author[author] += changes
         for author, own in by_author.items():
-            if author in runs and step.when - runs[author][-1].when > PAUSE_MS:
+            if author in runs and step.when - runs[author][-1].when > MAX_GAP_MS:
                 yield runs.pop(author)
             runs.setdefault(author, []).append(Step(step.when, own))
     yield from runs.values()
@@ -243,7 +243,7 @@ def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
     for step in reversed(steps):
         own = {one.author for one in step.changes} - {NO_AUTHOR}
         if run and (
-            run[-1].when - step.when > PAUSE_MS
+            run[-1].when - step.when > MAX_GAP_MS
             or run[0].when - step.when > LONGEST_MS
             or step.is_restore != run[-1].is_restore
             or (own and authors and own.isdisjoint(authors))

@@ -15,7 +15,7 @@ from aeorsync.core import temporary_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, to_key
-from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, pair_renames
+from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, pair_renames
 from aeorsync.core.timeline.grouping import Group, group_changes
 from aeorsync.core.versions import Kind
 from aeorsync.storage.snapshots.change_reader import ChangeReader
@@ -54,7 +54,7 @@ def timeline_page(
     """
     before_ms = sys.maxsize if before_ms is None else before_ms
     # The second half of a rename may lie after that time.
-    reader = ChangeReader(view, directory, access, before_ms + PAUSE_MS)
+    reader = ChangeReader(view, directory, access, before_ms + MAX_GAP_MS)
     if not reader.path_count and not _is_directory(view, directory, access):
         return None
     reader.read_more(FIRST_VERSIONS, check)
@@ -62,7 +62,7 @@ def timeline_page(
         reader.read_more(FIRST_VERSIONS, check)
     while True:
         horizon = reader.horizon
-        paired = pair_renames(reader.changes(horizon - PAUSE_MS))
+        paired = pair_renames(reader.changes(horizon - MAX_GAP_MS))
         changes = [one for one in paired if one.when < before_ms]
         groups = group_changes(
             _with_moves_out(view, directory, access, changes), reader.file_count
@@ -80,7 +80,7 @@ def _complete_groups(groups: list[Group], horizon: int) -> list[Group]:
     """Return the newest groups to which no change up to the horizon can belong."""
     after = list(takewhile(lambda one: one.start_ms > horizon, groups))
     while horizon and after and not after[-1].has_known_start:
-        if after[-1].start_ms - horizon > PAUSE_MS:
+        if after[-1].start_ms - horizon > MAX_GAP_MS:
             break
         after.pop()
     return after
@@ -113,7 +113,7 @@ def _with_moves_out(
         move = moved_to(view, from_key(deletion.key))
         return (
             move is not None
-            and abs(move.when_ms - deletion.when) <= PAUSE_MS
+            and abs(move.when_ms - deletion.when) <= MAX_GAP_MS
             and not is_inside(move.target, directory)
             and not temporary_names.is_in_trash(move.target)
             and access.may(move.target, Op.READ)
