@@ -23,7 +23,7 @@ MAX_GAP_MS: Final = 120_000
 """Changes that are further apart than this do not belong together."""
 
 Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
-Harm: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
+DamageKind: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
 """The kind of damage that a change would be if it hit many files. See `wire.timeline`."""
 
 time_of: Final = attrgetter("when")
@@ -36,7 +36,7 @@ class FileChange(msgspec.Struct, frozen=True, gc=False):
     key: bytes  # tree key of the path; for a rename, of the old path
     action: Action
     author: int  # see `core.dots`
-    harm: Harm | None = None
+    harm: DamageKind | None = None
     # These describe the version that arrived or was deleted, and only serve to pair renames.
     content: bytes = b""
     created: int = 0

@@ -23,7 +23,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NO_AUTHOR
-from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, Harm, time_of, without_extension
+from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, DamageKind, time_of, without_extension
 
 LONGEST_MS: Final = 15 * 60_000
 """Maximum duration of an entry that is not damage."""
@@ -52,7 +52,7 @@ class Group:
     """The steps of one entry, oldest first."""
 
     steps: Sequence[Step]
-    damage: Harm | None = None
+    damage: DamageKind | None = None
     has_known_start: bool = False  # whether earlier changes cannot belong to it, however near
 
     @property
@@ -71,7 +71,7 @@ class _Burst:
     began: int
     ended: int
     has_known_start: bool
-    harms: Counter[Harm] = field(default_factory=Counter)
+    harms: Counter[DamageKind] = field(default_factory=Counter)
 
 
 def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Group]:

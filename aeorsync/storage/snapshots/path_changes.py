@@ -12,7 +12,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.restore_marker import RESTORED_BASE
-from aeorsync.core.timeline.changes import Action, FileChange, Harm
+from aeorsync.core.timeline.changes import Action, FileChange, DamageKind
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
@@ -171,7 +171,7 @@ def fingerprint(version: Version) -> bytes:
 
 
 def change_of(
-    key: bytes, version: Version, when: int, action: Action, harm: Harm | None = None
+    key: bytes, version: Version, when: int, action: Action, harm: DamageKind | None = None
 ) -> FileChange:
     """Return the change by which a version arrived."""
     # A restored version keeps its original author, so the restoring user is unknown.
