@@ -69,7 +69,7 @@ def without_extension(key: bytes) -> bytes:
     return key[:dot] if dot > key.rfind(b"\0") + 1 else key
 
 
-def _stem(change: FileChange) -> bytes:
+def _key_without_extension(change: FileChange) -> bytes:
     return without_extension(change.key)
 
 
@@ -77,9 +77,9 @@ _Criterion: TypeAlias = Callable[[FileChange], Hashable]
 _Pair: TypeAlias = tuple[FileChange, FileChange]
 _CRITERIA: Final[tuple[tuple[_Criterion, _Criterion], ...]] = (
     (attrgetter("content"), attrgetter("content")),
-    (attrgetter("key"), _stem),  # a.txt became a.txt.locked
+    (attrgetter("key"), _key_without_extension),  # a.txt became a.txt.locked
     (attrgetter("created"), attrgetter("created")),
-    (_stem, _stem),  # a.txt became a.locked
+    (_key_without_extension, _key_without_extension),  # a.txt became a.locked
 )
 
 
