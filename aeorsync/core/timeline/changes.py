@@ -110,12 +110,12 @@ def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange |
     if alike[-1].when > deletion.when:
         after = bisect_left(alike, deletion.when + 1, key=time_of)
     for at in (after - 1, after):
-        if 0 <= at < len(alike) and _can_follow(deletion, alike[at]):
+        if 0 <= at < len(alike) and _can_be_rename(deletion, alike[at]):
             return alike.pop(at)
     return None
 
 
-def _can_follow(deletion: FileChange, arrival: FileChange) -> bool:
+def _can_be_rename(deletion: FileChange, arrival: FileChange) -> bool:
     distance, age = abs(deletion.when - arrival.when), arrival.when - deletion.since
     if distance > MAX_GAP_MS or age <= 0 or arrival.key == deletion.key:
         return False
