@@ -56,7 +56,7 @@ def pair_renames(changes: list[FileChange]) -> list[FileChange]:
             pairs, deletions, arrivals = _pair_by_criterion(
                 deletions, arrivals, of_deletion, of_arrival
             )
-            result += _renames(pairs)
+            result += _rename_changes(pairs)
         # A restore deletes damaged files and brings back good ones: that is no rename.
         result += [one for one in arrivals if one.action == "restored"]
         arrivals = [one for one in arrivals if one.action == "added"]
@@ -124,7 +124,7 @@ def _can_be_rename(deletion: FileChange, arrival: FileChange) -> bool:
     return not is_duplicate or distance < age
 
 
-def _renames(pairs: Iterable[_Pair]) -> Iterator[FileChange]:
+def _rename_changes(pairs: Iterable[_Pair]) -> Iterator[FileChange]:
     for deletion, arrival in pairs:
         when, key, author = min(deletion.when, arrival.when), deletion.key, deletion.author
         if deletion.content != arrival.content:
