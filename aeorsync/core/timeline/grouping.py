@@ -11,7 +11,7 @@ The start of a burst matters most, so legitimate work just before it is split of
   part then wrote the versions that the later part destroyed (`_best_cut`).
 - The burst only deletes, and a few edits precede it.
 
-The remaining steps form entries by author, each lasting at most `LONGEST_MS`.
+The remaining steps form entries by author, each lasting at most `MAX_ENTRY_MS`.
 """
 
 from bisect import bisect_left, bisect_right
@@ -25,7 +25,7 @@ from typing import Final, NamedTuple
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, DamageKind, time_of, without_extension
 
-LONGEST_MS: Final = 15 * 60_000
+MAX_ENTRY_MS: Final = 15 * 60_000
 """Maximum duration of an entry that is not damage."""
 _MIN_FILES: Final = 3
 _MANY_LOST: Final = 5
@@ -244,7 +244,7 @@ def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
         own = {one.author for one in step.changes} - {NO_AUTHOR}
         if run and (
             run[-1].when - step.when > MAX_GAP_MS
-            or run[0].when - step.when > LONGEST_MS
+            or run[0].when - step.when > MAX_ENTRY_MS
             or step.is_restore != run[-1].is_restore
             or (own and authors and own.isdisjoint(authors))
         ):
