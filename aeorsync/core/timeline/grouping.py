@@ -39,7 +39,7 @@ _GIT: Final = b"\0.git\0"
 """Git routinely rewrites and deletes many files in this directory."""
 
 
-class Step(NamedTuple):
+class CommitStep(NamedTuple):
     """Changes that were made together."""
 
     when: int
@@ -51,7 +51,7 @@ class Step(NamedTuple):
 class Group:
     """The steps of one entry, oldest first."""
 
-    steps: Sequence[Step]
+    steps: Sequence[CommitStep]
     damage: DamageKind | None = None
     has_known_start: bool = False  # whether earlier changes cannot belong to it, however near
 
@@ -89,7 +89,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
     yield from _ordinary_groups(steps[:stop])
 
 
-def _group_into_steps(changes: Iterable[FileChange]) -> list[Step]:
+def _group_into_steps(changes: Iterable[FileChange]) -> list[CommitStep]:
     commits: list[list[FileChange]] = []
     for when, same_time in groupby(sorted(changes, key=time_of), time_of):
         if commits and len(commits[-1]) > _LARGE_STEP and when - commits[-1][-1].when == 1:
@@ -97,7 +97,7 @@ def _group_into_steps(changes: Iterable[FileChange]) -> list[Step]:
         else:
             commits.append(list(same_time))
     return [
-        Step(commit[0].when, commit, "restored" in {one.action for one in commit})
+        CommitStep(commit[0].when, commit, "restored" in {one.action for one in commit})
         for commit in commits
     ]
 
@@ -105,7 +105,7 @@ def _group_into_steps(changes: Iterable[FileChange]) -> list[Step]:
 # Bursts
 
 
-def _bursts(steps: Sequence[Step], file_count: int) -> Iterator[_Burst]:
+def _bursts(steps: Sequence[CommitStep], file_count: int) -> Iterator[_Burst]:
     for run in _harmful_runs(steps):
         for part, is_cut in _split_damage_run(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
@@ -113,9 +113,9 @@ def _bursts(steps: Sequence[Step], file_count: int) -> Iterator[_Burst]:
             yield _Burst(burst[0].when, burst[-1].when, is_cut, harms)
 
 
-def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
+def _harmful_runs(steps: Sequence[CommitStep]) -> Iterator[list[CommitStep]]:
     """Yield runs of harmful changes by one author; a pause or a restore ends a run."""
-    runs: dict[int, list[Step]] = {}
+    runs: dict[int, list[CommitStep]] = {}
     for step in steps:
         if step.is_restore:
             yield from runs.values()
@@ -128,11 +128,11 @@ def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
         for author, own in by_author.items():
             if author in runs and step.when - runs[author][-1].when > MAX_GAP_MS:
                 yield runs.pop(author)
-            runs.setdefault(author, []).append(Step(step.when, own))
+            runs.setdefault(author, []).append(CommitStep(step.when, own))
     yield from runs.values()
 
 
-def _is_damage(run: Sequence[Step], file_count: int) -> bool:
+def _is_damage(run: Sequence[CommitStep], file_count: int) -> bool:
     """Whether harmful changes affect enough files. Plain edits have a higher threshold."""
     affected: set[bytes] = set()
     for step in run:
@@ -148,7 +148,7 @@ def _is_damage(run: Sequence[Step], file_count: int) -> bool:
     )
 
 
-def _split_damage_run(run: list[Step], file_count: int) -> Iterator[tuple[list[Step], bool]]:
+def _split_damage_run(run: list[CommitStep], file_count: int) -> Iterator[tuple[list[CommitStep], bool]]:
     """Yield the parts of a run that are damage, each with whether a cut precedes it."""
     waiting, work = [(run, False)], 0
     while waiting:
@@ -163,7 +163,7 @@ def _split_damage_run(run: list[Step], file_count: int) -> Iterator[tuple[list[S
             waiting += [(part[:cut], is_cut), (part[cut:], True)]
 
 
-def _best_cut(run: Sequence[Step]) -> int | None:
+def _best_cut(run: Sequence[CommitStep]) -> int | None:
     """Return the index that best separates writing files from destroying them later.
 
     The last of equally good indexes wins. The result is None if at most half of the files on the
@@ -188,7 +188,7 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     return cut
 
 
-def _destroys_twice(run: Sequence[Step]) -> bool:
+def _destroys_twice(run: Sequence[CommitStep]) -> bool:
     """Whether two steps destroy the same file."""
     seen: set[bytes] = set()
     for step in run:
@@ -200,7 +200,7 @@ def _destroys_twice(run: Sequence[Step]) -> bool:
     return False
 
 
-def _destroyed_file_keys(step: Step) -> set[bytes]:
+def _destroyed_file_keys(step: CommitStep) -> set[bytes]:
     """Return the keys of the files whose content a harmful step destroys, or is about to."""
     return {
         without_extension(one.key) if one.harm == "duplicated" else one.key
@@ -209,7 +209,7 @@ def _destroyed_file_keys(step: Step) -> set[bytes]:
     }
 
 
-def _without_leading_edits(run: list[Step], steps: Sequence[Step], file_count: int) -> list[Step]:
+def _without_leading_edits(run: list[CommitStep], steps: Sequence[CommitStep], file_count: int) -> list[CommitStep]:
     """Return a burst without its first edits, if they are few and the rest only deletes."""
     is_edit = ({one.harm for one in step.changes} == {"overwritten"} for step in run)
     first = next((at for at, edit in enumerate(is_edit) if not edit), 0)
@@ -236,9 +236,9 @@ def _merge_overlapping(bursts: Iterable[_Burst]) -> list[_Burst]:
 # Other entries
 
 
-def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
+def _ordinary_groups(steps: Sequence[CommitStep]) -> Iterator[Group]:
     """Yield the entries for steps outside of bursts, newest first."""
-    run: list[Step] = []
+    run: list[CommitStep] = []
     authors: set[int] = set()
     for step in reversed(steps):
         own = {one.author for one in step.changes} - {NO_AUTHOR}
@@ -256,7 +256,7 @@ def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
         yield from _cut_after_arrivals(run[::-1])
 
 
-def _cut_after_arrivals(run: Sequence[Step]) -> list[Group]:
+def _cut_after_arrivals(run: Sequence[CommitStep]) -> list[Group]:
     """Split a run into entries, newest first.
 
     An entry ends before a step that changes a file which the entry added or restored.
