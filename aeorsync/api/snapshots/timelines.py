@@ -16,7 +16,7 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
-from aeorsync.core.timeline.grouping import Group
+from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
@@ -67,7 +67,7 @@ def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
     return Timeline(path=path, entries=entries, next=following)
 
 
-def _entry(call: Call, group: Group, *, is_oldest: bool) -> TimelineEntry:
+def _entry(call: Call, group: ChangeGroup, *, is_oldest: bool) -> TimelineEntry:
     changes = group.changes
     actions = {one.action for one in changes}
 

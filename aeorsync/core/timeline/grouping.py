@@ -48,7 +48,7 @@ class CommitStep(NamedTuple):
 
 
 @dataclass(slots=True)
-class Group:
+class ChangeGroup:
     """The steps of one entry, oldest first."""
 
     steps: Sequence[CommitStep]
@@ -74,7 +74,7 @@ class _Burst:
     harms: Counter[DamageKind] = field(default_factory=Counter)
 
 
-def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Group]:
+def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[ChangeGroup]:
     """Yield the entries for the changes in a directory of ``file_count`` files, newest first."""
     steps = _group_into_steps(changes)
     stop = len(steps)
@@ -84,7 +84,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
         yield from _ordinary_groups(steps[after:stop])
         # Renamed files count twice if they were also overwritten, which is stronger evidence.
         harm = max(burst.harms, key=lambda one: burst.harms[one] * (1 + (one == "renamed")))
-        yield Group(steps[first:after], harm, burst.has_known_start)
+        yield ChangeGroup(steps[first:after], harm, burst.has_known_start)
         stop = first
     yield from _ordinary_groups(steps[:stop])
 
@@ -236,7 +236,7 @@ def _merge_overlapping(bursts: Iterable[_Burst]) -> list[_Burst]:
 # Other entries
 
 
-def _ordinary_groups(steps: Sequence[CommitStep]) -> Iterator[Group]:
+def _ordinary_groups(steps: Sequence[CommitStep]) -> Iterator[ChangeGroup]:
     """Yield the entries for steps outside of bursts, newest first."""
     run: list[CommitStep] = []
     authors: set[int] = set()
@@ -256,7 +256,7 @@ def _ordinary_groups(steps: Sequence[CommitStep]) -> Iterator[Group]:
         yield from _cut_after_arrivals(run[::-1])
 
 
-def _cut_after_arrivals(run: Sequence[CommitStep]) -> list[Group]:
+def _cut_after_arrivals(run: Sequence[CommitStep]) -> list[ChangeGroup]:
     """Split a run into entries, newest first.
 
     An entry ends before a step that changes a file which the entry added or restored.
@@ -269,4 +269,4 @@ def _cut_after_arrivals(run: Sequence[CommitStep]) -> list[Group]:
             arrived = set()
         arrived.update([one.key for one in step.changes if one.action in {"added", "restored"}])
     stops = [*starts[1:], len(run)]
-    return [Group(run[start:stop]) for start, stop in zip(starts, stops, strict=True)][::-1]
+    return [ChangeGroup(run[start:stop]) for start, stop in zip(starts, stops, strict=True)][::-1]

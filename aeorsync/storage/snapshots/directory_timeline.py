@@ -16,7 +16,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, to_key
 from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, pair_renames
-from aeorsync.core.timeline.grouping import Group, group_changes
+from aeorsync.core.timeline.grouping import ChangeGroup, group_changes
 from aeorsync.core.versions import Kind
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.tree.move_records import moved_to
@@ -35,7 +35,7 @@ _SAMPLED_MS: Final = 10_000
 class TimelinePage(NamedTuple):
     """Entries of a timeline, newest first."""
 
-    groups: list[Group]
+    groups: list[ChangeGroup]
     has_more: bool  # whether older entries may exist
 
 
@@ -76,7 +76,7 @@ def timeline_page(
         reader.read_more(max(FIRST_VERSIONS, (_GROWTH - 1) * reader.version_count), check)
 
 
-def _complete_groups(groups: list[Group], horizon: int) -> list[Group]:
+def _complete_groups(groups: list[ChangeGroup], horizon: int) -> list[ChangeGroup]:
     """Return the newest groups to which no change up to the horizon can belong."""
     after = list(takewhile(lambda one: one.start_ms > horizon, groups))
     while horizon and after and not after[-1].has_known_start:

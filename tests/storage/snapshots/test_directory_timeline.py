@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
-from aeorsync.core.timeline.grouping import Group
+from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.storage.changes import moves
 from aeorsync.storage.changes.operations import FileState, delete, put_file, rename
 from aeorsync.storage.commit.intent import Intent
@@ -53,7 +53,7 @@ def ada(node, clock) -> Writer:
     return writer
 
 
-def pages(node, path="/d", access=EVERYTHING, limit=20) -> list[list[Group]]:
+def pages(node, path="/d", access=EVERYTHING, limit=20) -> list[list[ChangeGroup]]:
     found, before = [], None
     with node.view() as view:
         while True:
@@ -64,7 +64,7 @@ def pages(node, path="/d", access=EVERYTHING, limit=20) -> list[list[Group]]:
             before = page.groups[-1].start_ms
 
 
-def groups(node, *arguments, **named) -> list[Group]:
+def groups(node, *arguments, **named) -> list[ChangeGroup]:
     return [group for page in pages(node, *arguments, **named) for group in page]
 
 
