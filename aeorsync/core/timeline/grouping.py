@@ -78,7 +78,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Ch
     """Yield the entries for the changes in a directory of ``file_count`` files, newest first."""
     steps = _group_into_steps(changes)
     stop = len(steps)
-    for burst in reversed(_merge_overlapping(_bursts(steps, file_count))):
+    for burst in reversed(_merge_overlapping(_find_damage_bursts(steps, file_count))):
         first = bisect_left(steps, burst.began, key=time_of)
         after = bisect_right(steps, burst.ended, key=time_of)
         yield from _ordinary_groups(steps[after:stop])
@@ -105,7 +105,7 @@ def _group_into_steps(changes: Iterable[FileChange]) -> list[CommitStep]:
 # Bursts
 
 
-def _bursts(steps: Sequence[CommitStep], file_count: int) -> Iterator[_Burst]:
+def _find_damage_bursts(steps: Sequence[CommitStep], file_count: int) -> Iterator[_Burst]:
     for run in _harmful_runs(steps):
         for part, is_cut in _split_damage_run(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
