@@ -67,7 +67,7 @@ class ChangeGroup:
 
 
 @dataclass(slots=True)
-class _Burst:
+class _DamageBurst:
     began: int
     ended: int
     has_known_start: bool
@@ -105,12 +105,12 @@ def _group_into_steps(changes: Iterable[FileChange]) -> list[CommitStep]:
 # Bursts
 
 
-def _find_damage_bursts(steps: Sequence[CommitStep], file_count: int) -> Iterator[_Burst]:
+def _find_damage_bursts(steps: Sequence[CommitStep], file_count: int) -> Iterator[_DamageBurst]:
     for run in _harmful_runs(steps):
         for part, is_cut in _split_damage_run(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
             harms = Counter([one.harm for step in burst for one in step.changes if one.harm])
-            yield _Burst(burst[0].when, burst[-1].when, is_cut, harms)
+            yield _DamageBurst(burst[0].when, burst[-1].when, is_cut, harms)
 
 
 def _harmful_runs(steps: Sequence[CommitStep]) -> Iterator[list[CommitStep]]:
@@ -221,9 +221,9 @@ def _without_leading_edits(run: list[CommitStep], steps: Sequence[CommitStep], f
     return run[first:] if only_deletes else run
 
 
-def _merge_overlapping(bursts: Iterable[_Burst]) -> list[_Burst]:
+def _merge_overlapping(bursts: Iterable[_DamageBurst]) -> list[_DamageBurst]:
     """Return bursts in order of time; those that overlap become one."""
-    merged: list[_Burst] = []
+    merged: list[_DamageBurst] = []
     for burst in sorted(bursts, key=lambda one: one.began):
         if merged and burst.began <= merged[-1].ended:
             merged[-1].ended = max(merged[-1].ended, burst.ended)
