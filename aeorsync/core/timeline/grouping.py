@@ -8,7 +8,7 @@ enough files (`_is_damage`). It forms one entry, together with all other changes
 The start of a burst matters most, so legitimate work just before it is split off in two cases:
 
 - Most files on one side of a point are also overwritten or deleted on the other side. The earlier
-  part then wrote the versions that the later part destroyed (`_best_cut`).
+  part then wrote the versions that the later part destroyed (`_best_split_index`).
 - The burst only deletes, and a few edits precede it.
 
 The remaining steps form entries by author, each lasting at most `MAX_ENTRY_MS`.
@@ -155,7 +155,7 @@ def _split_damage_run(run: list[CommitStep], file_count: int) -> Iterator[tuple[
         part, is_cut = waiting.pop()
         if not _is_damage(part, file_count):
             continue
-        cut = _best_cut(part) if work < _MAX_CUT_WORK else None
+        cut = _best_split_index(part) if work < _MAX_CUT_WORK else None
         if cut is None:
             yield part, is_cut
         else:
@@ -163,7 +163,7 @@ def _split_damage_run(run: list[CommitStep], file_count: int) -> Iterator[tuple[
             waiting += [(part[:cut], is_cut), (part[cut:], True)]
 
 
-def _best_cut(run: Sequence[CommitStep]) -> int | None:
+def _best_split_index(run: Sequence[CommitStep]) -> int | None:
     """Return the index that best separates writing files from destroying them later.
 
     The last of equally good indexes wins. The result is None if at most half of the files on the
