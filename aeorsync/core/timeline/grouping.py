@@ -248,15 +248,15 @@ def _ordinary_groups(steps: Sequence[CommitStep]) -> Iterator[ChangeGroup]:
             or step.is_restore != run[-1].is_restore
             or (own and authors and own.isdisjoint(authors))
         ):
-            yield from _cut_after_arrivals(run[::-1])
+            yield from _split_after_additions(run[::-1])
             run, authors = [], set()
         run.append(step)
         authors |= own
     if run:
-        yield from _cut_after_arrivals(run[::-1])
+        yield from _split_after_additions(run[::-1])
 
 
-def _cut_after_arrivals(run: Sequence[CommitStep]) -> list[ChangeGroup]:
+def _split_after_additions(run: Sequence[CommitStep]) -> list[ChangeGroup]:
     """Split a run into entries, newest first.
 
     An entry ends before a step that changes a file which the entry added or restored.
