@@ -32,7 +32,7 @@ class TreePosition:
         return b"" if self.after is None else self.after + b"\0"
 
 
-def children(position: TreePosition, node: Node) -> list[TreePosition]:
+def child_positions(position: TreePosition, node: Node) -> list[TreePosition]:
     """Return the positions of the children of a node above level 0, left to right."""
     end = len(node.keys) - 1
     ranges = pairwise([position.after, *node.keys])

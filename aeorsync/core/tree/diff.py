@@ -22,7 +22,7 @@ from itertools import islice, repeat
 from typing import Final, TypeAlias
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.check import TreePosition, children, node_problem
+from aeorsync.core.tree.check import TreePosition, child_positions, node_problem
 from aeorsync.core.tree.merkle import scan
 from aeorsync.core.tree.nodes import (
     EMPTY,
@@ -157,7 +157,7 @@ class Descent:
         node = check_node(body, position)
         if node.level == 0:
             return _compare_leaf(node, position, ours)
-        return self._visit_positions(children(position, node), ours)
+        return self._visit_positions(child_positions(position, node), ours)
 
     def _visit_positions(
         self, positions: list[TreePosition], ours: LocalTree

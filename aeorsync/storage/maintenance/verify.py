@@ -28,7 +28,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse_key
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.check import TreePosition, children, node_problem
+from aeorsync.core.tree.check import TreePosition, child_positions, node_problem
 from aeorsync.core.tree.nodes import EMPTY, Node
 from aeorsync.core.versions import (
     Content,
@@ -225,7 +225,7 @@ class _VerificationRun:
                 continue
             if node.level:
                 # The children of a node that breaks a rule are checked, too.
-                waiting += reversed(children(position, node))
+                waiting += reversed(child_positions(position, node))
             else:
                 yield from zip(node.keys, node.values, strict=True)
 

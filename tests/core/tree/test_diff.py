@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.check import TreePosition, children
+from aeorsync.core.tree.check import TreePosition, child_positions
 from aeorsync.core.tree.diff import Descent, LocalTree, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
 from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, encode_node
@@ -96,7 +96,7 @@ def test_missing_node_skips_only_its_subtree() -> None:
         *descent.begin(tree),
         *descent.compare_node(theirs, shelf.nodes[theirs], tree),
     ]
-    lost = children(TreePosition(theirs), shelf.read(theirs))[0]
+    lost = child_positions(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.needed_node_ids(10)[0] == lost.name
     descent.forget(lost.name)
     while names := descent.needed_node_ids(10):
