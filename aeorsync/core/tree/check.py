@@ -55,7 +55,7 @@ def node_problem(position: TreePosition, node: Node) -> str | None:
         return "it is empty"
     if node.level and any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):
         return "a reference in it is malformed"
-    return next(_position_mismatches(position, node), None) or _cut_problem(
+    return next(_position_mismatches(position, node), None) or _boundary_problem(
         node, is_edge=position.is_edge
     )
 
@@ -76,7 +76,7 @@ def _position_mismatches(position: TreePosition, node: Node) -> Iterator[str]:
         yield "its keys are out of order"
 
 
-def _cut_problem(node: Node, *, is_edge: bool) -> str | None:
+def _boundary_problem(node: Node, *, is_edge: bool) -> str | None:
     keys = node.keys
     if is_capped(keys[:-1]) or any(is_boundary(node.level, key) for key in keys[:-1]):
         return "it continues past a node boundary"
