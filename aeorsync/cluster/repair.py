@@ -37,7 +37,7 @@ from aeorsync.cluster.pull.cycle import (
 )
 from aeorsync.cluster.pull.plan import Problem, make_plan
 from aeorsync.core.hashing import parse_hash
-from aeorsync.core.tree.diff import Descent, Difference, LocalTree
+from aeorsync.core.tree.diff import RemoteTreeWalk, Difference, LocalTree
 from aeorsync.core.tree.nodes import Node, Reader
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
 from aeorsync.remote.peer import TreeNodesResponse
@@ -125,8 +125,8 @@ class _Repair:
     is_gentle: bool
     max_differences: int | None = None
     report: RepairReport = field(default_factory=RepairReport)
-    live_descent: Descent = field(init=False)
-    graves: Descent = field(init=False)
+    live_descent: RemoteTreeWalk = field(init=False)
+    graves: RemoteTreeWalk = field(init=False)
 
     async def run(self) -> RepairReport:
         """Descend until all differences were seen, or `MAX_DESCENTS` times."""
@@ -151,7 +151,7 @@ class _Repair:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
         header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
-        self.live_descent, self.graves = Descent(theirs[0]), Descent(theirs[1])
+        self.live_descent, self.graves = RemoteTreeWalk(theirs[0]), RemoteTreeWalk(theirs[1])
         self.report.is_ahead = False
         await bridge.run(self._compare_roots)
         is_whole = True
@@ -192,7 +192,7 @@ class _Repair:
 
     # Comparing, in a thread
 
-    def _descents_with_trees(self, view: View) -> Iterator[tuple[Descent, LocalTree]]:
+    def _descents_with_trees(self, view: View) -> Iterator[tuple[RemoteTreeWalk, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
         for descent, tree in zip((self.live_descent, self.graves), ours, strict=True):

@@ -17,7 +17,7 @@ from typing import Final
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.feed import contents_of
 from aeorsync.core.paths import ROOT, parse_key
-from aeorsync.core.tree.diff import Descent
+from aeorsync.core.tree.diff import RemoteTreeWalk
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Content, parse_entry
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
@@ -118,7 +118,7 @@ class SnapshotTreeFetcher:
         return {root: name for root, name in roots.items() if root.hex() not in whole}
 
     async def _fetch_whole_tree(self, root: bytes) -> None:
-        descent = Descent(root)
+        descent = RemoteTreeWalk(root)
         while names := descent.needed_node_ids(NODES_PER_STEP):
             began = asyncio.get_running_loop().time()
             await self._fetch_nodes(descent, names)
@@ -134,7 +134,7 @@ class SnapshotTreeFetcher:
         COMPLETE.at(root.hex()).write(self._repository, value=True)
         LOST.at(root.hex()).remove(self._repository)
 
-    async def _fetch_nodes(self, descent: Descent, names: Sequence[bytes]) -> None:
+    async def _fetch_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> None:
         missing = set((await bridge.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing)
         for remote in self._source.peers():
             missing = await self._fetch_nodes_from_peer(remote, descent, missing)
@@ -144,7 +144,7 @@ class SnapshotTreeFetcher:
             )
 
     async def _fetch_nodes_from_peer(
-        self, remote: PeerClient, descent: Descent, missing: set[bytes]
+        self, remote: PeerClient, descent: RemoteTreeWalk, missing: set[bytes]
     ) -> set[bytes]:
         """Fetch tree nodes from one peer; return those that it does not have."""
         while missing:
@@ -171,7 +171,7 @@ class SnapshotTreeFetcher:
             trees.repair_node(name, bodies[name])  # the stored copy is damaged
         trees.put(bodies)
 
-    def _descend_local_nodes(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:
+    def _descend_local_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> list[Content]:
         """Descend through tree nodes that are here; return the files that their entries need."""
         found: list[Content] = []
         with self._repository.view() as view:

@@ -60,7 +60,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
 from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
-from aeorsync.core.tree.diff import Descent, Difference
+from aeorsync.core.tree.diff import RemoteTreeWalk, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import PeerClient
@@ -570,7 +570,7 @@ async def _diff_tree_with_peer(
 
     That is called in a thread. ``which`` is 0 for the live tree, and 1 for tombstones.
     """
-    descent = Descent(root)
+    descent = RemoteTreeWalk(root)
 
     def compare(bodies: dict[bytes, bytes]) -> None:
         with repository.view() as view:
@@ -585,7 +585,7 @@ async def _diff_tree_with_peer(
         await bridge.run(compare, bodies)
 
 
-async def _nodes(remote: PeerClient, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
+async def _nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.needed_node_ids(_NODES):
         response = await remote.fetch_tree_nodes(names)
         if response.missing:

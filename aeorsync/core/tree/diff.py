@@ -2,7 +2,7 @@
 
 `diff` compares two local trees. The nodes of a peer's tree must be requested.
 
-A `Descent` traverses the peer's tree from its root. It lists the nodes that it needs next, and the
+A `RemoteTreeWalk` traverses the peer's tree from its root. It lists the nodes that it needs next, and the
 caller requests them and passes them in. Each node is compared with the local tree. A subtree that
 also exists locally is skipped, the children of any other node are requested next, and the keys of
 a leaf are compared. All pending nodes are requested together, so a descent takes about one round
@@ -107,7 +107,7 @@ class LocalTree:
         return ((key, value, None) for key, value in scan(self.root, self.read, start, stop))
 
 
-class Descent:
+class RemoteTreeWalk:
     """A top-down traversal of a peer's tree.
 
     Leaves are requested first, so memory is bounded by the number of nodes requested at a time.

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, child_positions
-from aeorsync.core.tree.diff import Descent, LocalTree, check_node
+from aeorsync.core.tree.diff import RemoteTreeWalk, LocalTree, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
 from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, encode_node
 from aeorsync.errors import BadRequestError
@@ -19,7 +19,7 @@ KEYS = [b"k%04d" % number for number in range(3000)]
 def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     """Check a descent against a direct comparison and return what it requested."""
     shelf, exchanges = Shelf(), []
-    tree, descent = LocalTree(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
+    tree, descent = LocalTree(shelf.grow(ours), shelf.read), RemoteTreeWalk(shelf.grow(theirs))
     found = list(descent.begin(tree))
     while names := descent.needed_node_ids(limit):
         exchanges.append(names)
@@ -81,7 +81,7 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
 def test_request_limit_bounds_memory_use() -> None:
     shelf = Shelf()
     tree = LocalTree(EMPTY, shelf.read)
-    descent = Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
+    descent = RemoteTreeWalk(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.begin(tree))
     while names := descent.needed_node_ids(4):
         for name in names:
@@ -91,7 +91,7 @@ def test_request_limit_bounds_memory_use() -> None:
 
 def test_missing_node_skips_only_its_subtree() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
-    tree, descent = LocalTree(EMPTY, shelf.read), Descent(theirs)
+    tree, descent = LocalTree(EMPTY, shelf.read), RemoteTreeWalk(theirs)
     found = [
         *descent.begin(tree),
         *descent.compare_node(theirs, shelf.nodes[theirs], tree),
@@ -167,6 +167,6 @@ def test_node_with_a_wrong_hash_is_rejected() -> None:
 def test_one_node_in_two_places_is_refused() -> None:
     top = Node(1, sorted(islice(INNER, 2)), [REF, REF])
     body = encode_node(top)
-    descent = Descent(node_id(body))
+    descent = RemoteTreeWalk(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
         descent.compare_node(node_id(body), body, LocalTree(EMPTY, lambda _: EMPTY_NODE))
