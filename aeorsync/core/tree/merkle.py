@@ -100,7 +100,7 @@ def edit(
     work = _EditState(read)
     if len(edits) <= _MAX_FAST_PATH_EDITS:
         with suppress(_BoundaryMovedError):
-            return work.finish(_edit_within(root, sorted(edits.items()), work)[0])
+            return work.finish(_edit_keeping_boundaries(root, sorted(edits.items()), work)[0])
         work = _EditState(read)
     top = work.node(root).level
     changes = dict(sorted(edits.items()))
@@ -152,7 +152,7 @@ class _BoundaryMovedError(Exception):
     """An edit may move a cut between two nodes."""
 
 
-def _edit_within(
+def _edit_keeping_boundaries(
     name: bytes, edits: Sequence[tuple[bytes, bytes | None]], work: _EditState
 ) -> tuple[bytes, int]:
     """Apply a few edits that move no node boundary, which is true of most single edits.
@@ -172,7 +172,7 @@ def _edit_within(
             stop = first + 1
             while stop < len(edits) and edits[stop][0] <= keys[at]:
                 stop += 1
-            child, added = _edit_within(child_id(values[at]), edits[first:stop], work)
+            child, added = _edit_keeping_boundaries(child_id(values[at]), edits[first:stop], work)
             values[at] = child_ref(child, child_count(values[at]) + added)
             first, more = stop, more + added
         return work.add(Node(node.level, keys, values)), more
