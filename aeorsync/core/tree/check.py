@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from aeorsync.core.hashing import HASH_SIZE
-from aeorsync.core.tree.merkle import is_boundary, is_capped
+from aeorsync.core.tree.merkle import is_boundary, reaches_size_cap
 from aeorsync.core.tree.nodes import Node, child_count, child_id
 
 _REFERENCE: Final = HASH_SIZE + 8
@@ -78,8 +78,8 @@ def _position_mismatches(position: TreePosition, node: Node) -> Iterator[str]:
 
 def _boundary_problem(node: Node, *, is_edge: bool) -> str | None:
     keys = node.keys
-    if is_capped(keys[:-1]) or any(is_boundary(node.level, key) for key in keys[:-1]):
+    if reaches_size_cap(keys[:-1]) or any(is_boundary(node.level, key) for key in keys[:-1]):
         return "it continues past a node boundary"
-    if not (is_edge or is_capped(keys) or is_boundary(node.level, keys[-1])):
+    if not (is_edge or reaches_size_cap(keys) or is_boundary(node.level, keys[-1])):
         return "it does not end at a node boundary"
     return None

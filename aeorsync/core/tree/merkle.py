@@ -191,12 +191,12 @@ def _edit_keeping_boundaries(
             if at == len(keys) - 1:
                 raise _BoundaryMovedError
             del keys[at], values[at]
-    if keys != node.keys and (is_capped(node.keys) or is_capped(keys)):
+    if keys != node.keys and (reaches_size_cap(node.keys) or reaches_size_cap(keys)):
         raise _BoundaryMovedError
     return work.add(Node(0, keys, values)), len(keys) - len(node.keys)
 
 
-def is_capped(keys: list[bytes]) -> bool:
+def reaches_size_cap(keys: list[bytes]) -> bool:
     """Whether a node ends after these keys because of rule 2."""
     return len(keys) >= MAX_ITEMS or sum(map(len, keys)) >= MAX_KEY_BYTES
 
