@@ -213,7 +213,7 @@ def _edit_level(
     keys, pending = list(edits), list(edits.items())
     at = 0
     while at < len(pending):
-        cursor = _Cursor(root, level, pending[at][0], work)
+        cursor = _LevelCursor(root, level, pending[at][0], work)
         splitter = _NodeSplitter(level, work)
         while True:
             node = cursor.node
@@ -313,7 +313,7 @@ class _NodeSplitter:
             self._keys, self._values, self._key_bytes = [], [], 0
 
 
-class _Cursor:
+class _LevelCursor:
     """Walks the nodes of one level of the old tree, left to right."""
 
     def __init__(self, root: bytes, level: int, key: bytes, work: _EditState) -> None:
