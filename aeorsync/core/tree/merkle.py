@@ -408,7 +408,7 @@ def get_all(
     return found
 
 
-def has(root: bytes, read: Reader, start: bytes, stop: bytes | None = None) -> bool:
+def has_key_in_range(root: bytes, read: Reader, start: bytes, stop: bytes | None = None) -> bool:
     """Whether there is a key with start <= key < stop (None: to the end)."""
     node = read(root)
     while True:

@@ -243,7 +243,7 @@ class View:
 
     def has_inside(self, key: bytes) -> bool:
         """Whether anything live lies below a key."""
-        return merkle.has(self.head.root, self._read, *below(key))
+        return merkle.has_key_in_range(self.head.root, self._read, *below(key))
 
     def is_folder(self, path: TreePath) -> bool:
         """Whether a path is a folder: by its entry, or because it has contents."""
