@@ -33,7 +33,7 @@ from aeorsync.cluster.pull.fetch import batches
 from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
-from aeorsync.core.tree.merkle import get_all
+from aeorsync.core.tree.merkle import get_from_trees
 from aeorsync.core.tree.nodes import EMPTY_NODE, Node
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import AeorError, CorruptError
@@ -240,7 +240,7 @@ class Holdings:
         has_past = HISTORY_FETCHED_FOR.read(self.repository) == self._placement.digest
         with self.repository.view() as view:
             roots = kept_roots(self.repository) if ours else ()
-            then = get_all(roots, partial(_node_if_here, view), (wanted[at][0] for at in ours))
+            then = get_from_trees(roots, partial(_node_if_here, view), (wanted[at][0] for at in ours))
             for at in ours:
                 key, whole = wanted[at]
                 entry = view.entry(key)

@@ -386,7 +386,7 @@ def get(root: bytes, read: Reader, key: bytes) -> bytes | None:
         node = read(child_id(node.values[at]))
 
 
-def get_all(
+def get_from_trees(
     roots: Iterable[bytes], read: Reader, keys: Iterable[bytes]
 ) -> dict[bytes, set[bytes]]:
     """Return the values that some keys have in any of some trees; shared nodes are read once."""

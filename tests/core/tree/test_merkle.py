@@ -84,7 +84,7 @@ def test_it_reads_like_a_sorted_map(seed: int) -> None:
 def test_keys_are_found_in_many_trees_at_once(seed: int) -> None:
     shelf, states = history(seed)
     for keys in (KEYS[::3] + PLAIN[::7], [KEYS[77], PLAIN[500], b"z"]):
-        assert merkle.get_all((root for root, _ in states), shelf.read, keys) == {
+        assert merkle.get_from_trees((root for root, _ in states), shelf.read, keys) == {
             key: {model[key] for _, model in states if key in model} for key in keys
         }
 
