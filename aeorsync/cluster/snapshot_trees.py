@@ -18,7 +18,7 @@ from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.feed import contents_of
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.tree.diff import RemoteTreeWalk
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import Content, parse_entry
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
 from aeorsync.remote.peer import PeerClient
@@ -126,7 +126,7 @@ class SnapshotTreeFetcher:
             await self._fetch_files(contents)
             spent = asyncio.get_running_loop().time() - began
             await asyncio.sleep(min(spent, _MAX_PAUSE_S))
-        if root != EMPTY:
+        if root != EMPTY_ROOT:
             await bridge.run(self._mark_complete, root)
             await bridge.await_result(self._repository.recheck_trees())
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.store.notes import Note, msgpack_encoding
@@ -12,7 +12,7 @@ _ID: Final = Note("database", "id", msgpack_encoding(int))
 
 def first_head(node: int) -> Head:
     """Return the head of an empty store, under a new incarnation."""
-    return Head(EMPTY, EMPTY, 0, 0, new_incarnation(), 0, node)
+    return Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, new_incarnation(), 0, node)
 
 
 def new_incarnation() -> int:

@@ -51,7 +51,7 @@ from aeorsync.api.web.sse import (
 )
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, CorruptError, OverloadedError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.bus import Bus
@@ -188,7 +188,7 @@ class _Client:
         mark = _MARK.fullmatch(last)
         if mark is not None:
             start, end = self._find(mark[1]), self._find(mark[2])
-            if end is not None and (start is not None or mark[1] == self._scope.name(EMPTY)):
+            if end is not None and (start is not None or mark[1] == self._scope.name(EMPTY_ROOT)):
                 self._transition = self._make_transition(start, end)
                 self._transition.known = int(mark[3])
                 return []
@@ -302,7 +302,7 @@ class _Client:
 
 
 def _root(head: Head | None) -> bytes:
-    return EMPTY if head is None else head.root
+    return EMPTY_ROOT if head is None else head.root
 
 
 # From one tree to the next

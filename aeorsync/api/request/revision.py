@@ -20,7 +20,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
@@ -105,7 +105,7 @@ def find_root(
 ) -> tuple[bytes, bytes]:
     """Return the entry and tombstone root hashes of a tree that this node stores. Blocking.
 
-    The tombstone root is `EMPTY` if only the entries were retained.
+    The tombstone root is `EMPTY_ROOT` if only the entries were retained.
 
     ``text`` is the root as the caller received it: encrypted by ``positions``, or plain if that is
     None.
@@ -124,9 +124,9 @@ def find_root(
             return find_snapshot(node, snapshot.id).trees
     if root not in kept_roots(node.repository):
         raise NotFoundError("there is no such version")
-    if not node.repository.has_trees((root, EMPTY)):
+    if not node.repository.has_trees((root, EMPTY_ROOT)):
         raise not_replicated_error("this version")
-    return root, EMPTY
+    return root, EMPTY_ROOT
 
 
 def _unmask_root(node: Node, text: str, positions: FeedPositions) -> bytes:

@@ -8,7 +8,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
 from aeorsync.storage.maintenance.eviction import kept_since
@@ -138,7 +138,7 @@ def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield the entries of the trees with some roots, those of `LEAVES` tree nodes at a time."""
-    seen, leaves, entries = {EMPTY}, 0, list[tuple[bytes, bytes]]()
+    seen, leaves, entries = {EMPTY_ROOT}, 0, list[tuple[bytes, bytes]]()
     while waiting:
         name = waiting.pop()
         if name in seen:

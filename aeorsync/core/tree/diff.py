@@ -25,7 +25,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, child_positions, node_problem
 from aeorsync.core.tree.merkle import scan
 from aeorsync.core.tree.nodes import (
-    EMPTY,
+    EMPTY_ROOT,
     MAX_LEVEL,
     Node,
     Reader,
@@ -118,7 +118,7 @@ class RemoteTreeWalk:
         self._root = root
         self._wanted: dict[int, dict[bytes, TreePosition]] = {}
         self._level_of: dict[bytes, int] = {}
-        if root != EMPTY:
+        if root != EMPTY_ROOT:
             self._mark_wanted(TreePosition(root), _ROOT_LEVEL)
 
     def begin(self, ours: LocalTree) -> Iterator[Difference]:
@@ -126,7 +126,7 @@ class RemoteTreeWalk:
         if self._root == ours.root:
             self._wanted.clear()
             self._level_of.clear()
-        elif self._root == EMPTY:
+        elif self._root == EMPTY_ROOT:
             return ours.local_only_differences(b"", None)
         return iter(())
 

@@ -27,7 +27,7 @@ from blake3 import blake3
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import (
-    EMPTY,
+    EMPTY_ROOT,
     EMPTY_NODE,
     Node,
     Reader,
@@ -125,7 +125,7 @@ class _EditState:
         made = self.made.get(name)
         if made is not None:
             return made
-        return EMPTY_NODE if name == EMPTY else self.read(name)
+        return EMPTY_NODE if name == EMPTY_ROOT else self.read(name)
 
     def make(self, level: int, keys: list[bytes], values: list[bytes]) -> bytes:
         """Make a node and return the reference its parent keeps."""
@@ -141,7 +141,7 @@ class _EditState:
         return name
 
     def finish(self, root: bytes) -> EditResult:
-        self.dropped.discard(EMPTY)
+        self.dropped.discard(EMPTY_ROOT)
         for name in self.dropped & self.bodies.keys():
             self.dropped.discard(name)
             del self.bodies[name], self.made[name]
@@ -357,7 +357,7 @@ def _build_upper_levels(top: int, items: dict[bytes, bytes | None], work: _EditS
         splitter.flush()
         refs = {key: ref for key, ref in splitter.cut.items() if ref is not None}
     if not refs:
-        return EMPTY
+        return EMPTY_ROOT
     return child_id(next(iter(refs.values())))
 
 

@@ -45,7 +45,7 @@ def decode_node(body: bytes) -> Node:
     return node
 
 
-EMPTY = node_id(encode_node(Node(0, [], [])))
+EMPTY_ROOT = node_id(encode_node(Node(0, [], [])))
 """The root id of the empty tree. It is a known constant, so no store contains it."""
 EMPTY_NODE = Node(0, [], [])
 

@@ -20,7 +20,7 @@ from collections.abc import Set as AbstractSet
 
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.store.base import Change, Store
@@ -112,12 +112,12 @@ class TreeRetention:
         """Whether every node of a live tree and of its tombstone tree is stored locally."""
         with self._cache.view() as view:
             return all(
-                root == EMPTY or _WHOLE.at(root.hex()).read(self._store) or self._walk(here, root)
+                root == EMPTY_ROOT or _WHOLE.at(root.hex()).read(self._store) or self._walk(here, root)
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 
     def _check(self, trees: tuple[bytes, bytes], noted: AbstractSet[str]) -> bool:
-        fresh = [root for root in trees if root.hex() not in noted and root != EMPTY]
+        fresh = [root for root in trees if root.hex() not in noted and root != EMPTY_ROOT]
         if fresh and not self.is_whole(trees):
             return False
         for root in fresh:

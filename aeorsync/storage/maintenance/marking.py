@@ -17,7 +17,7 @@ from typing import Final
 from blake3 import blake3
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
-from aeorsync.core.tree.nodes import EMPTY, Node, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.borrowed import ContentPlacement, FullPlacement
@@ -86,7 +86,7 @@ class Marking:
 
     def add_snapshot_tree(self, root: bytes, name: str) -> bool:
         """Mark the tree of a snapshot or fork; return False if its root has not arrived yet."""
-        if root in self.nodes or root == EMPTY:
+        if root in self.nodes or root == EMPTY_ROOT:
             return True
         if self._store.missing_nodes([root]):
             return False
@@ -101,7 +101,7 @@ class Marking:
         waiting = [root]
         while waiting:
             name = waiting.pop()
-            if name == EMPTY or name in self.nodes:
+            if name == EMPTY_ROOT or name in self.nodes:
                 continue
             try:
                 node = stored_node(self._store, name)

@@ -29,7 +29,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.check import TreePosition, child_positions, node_problem
-from aeorsync.core.tree.nodes import EMPTY, Node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, Node
 from aeorsync.core.versions import (
     Content,
     Entry,
@@ -134,7 +134,7 @@ class _VerificationRun:
         self._cache = NodeCache(self._store)
         self._damaged: set[bytes] = set()
         self._failed: list[_UnreadableFile] = []
-        self._seen: set[bytes] = {EMPTY}
+        self._seen: set[bytes] = {EMPTY_ROOT}
         self._conflicts: set[bytes] = set()
         self._was_hidden = False
         self._were_whole = {*COMPLETE.all(repository), *LOST.all(repository)}

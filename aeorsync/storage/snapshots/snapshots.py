@@ -17,7 +17,7 @@ from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.schedule import months_before
 from aeorsync.core.tree.merkle import EditResult
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.runtime import randomness
@@ -386,7 +386,7 @@ def kept_trees(repository: Repository) -> list[KeptTree]:
         KeptTree(root, name, is_tombstone_tree, one.node)
         for one, name in named
         for root, is_tombstone_tree in zip(one.trees, (False, True), strict=True)
-        if root != EMPTY
+        if root != EMPTY_ROOT
     ]
 
 

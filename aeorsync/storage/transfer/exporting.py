@@ -15,7 +15,7 @@ from aeorsync.core.chunks.manifest import data_references, manifest_piece_ids
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import (
     Content,
     Entry,
@@ -63,7 +63,7 @@ class ExportResult:
 class _Tree:
     name: str
     root: bytes
-    graves: bytes = EMPTY  # root of a snapshot's tombstones
+    graves: bytes = EMPTY_ROOT  # root of a snapshot's tombstones
     is_now: bool = False
 
 
@@ -157,7 +157,7 @@ class _ExportSource:
             if snapshot
             else _Tree("current", head.root, is_now=True)
         )
-        below = _find_tree(self.repository, base) if base else _Tree("", EMPTY)
+        below = _find_tree(self.repository, base) if base else _Tree("", EMPTY_ROOT)
         header = Header(
             format=FORMAT,
             created=now_ms,
@@ -183,7 +183,7 @@ class _ExportSource:
 
     def exclude_chunks(self, tree: _Tree) -> None:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
-        for key, data in self._items(EMPTY, tree):
+        for key, data in self._items(EMPTY_ROOT, tree):
             for content in _live_files(decode_entry(data)):
                 with _with_path_in_errors(key):
                     for name in self._list_required_chunks(key, content):
@@ -193,7 +193,7 @@ class _ExportSource:
     def items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries that differ from those of the base, in tree order, with tombstones."""
         yield from self._items(base, tree)
-        if tree.is_now and base == EMPTY:
+        if tree.is_now and base == EMPTY_ROOT:
             yield from self.view.tombstones(system=True)
 
     def _items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:

@@ -26,7 +26,7 @@ import msgspec
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, to_key
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import DECODE_ERRORS, AeorError, CorruptError
 from aeorsync.storage.tree.views import View
@@ -51,7 +51,7 @@ PURGES = join(SYSTEM, "purges")
 DAV_READS = join(SYSTEM, "webdav-reads")
 """Folder of the records of what WebDAV clients have read (`storage.records.dav_reads`)."""
 _PURGES = to_key(PURGES) + b"\0"
-_EMPTY = EMPTY.hex()
+_EMPTY = EMPTY_ROOT.hex()
 
 _MAX_PARSED = 4096
 _parsed: dict[bytes, "Snapshot | Fork"] = {}

@@ -19,7 +19,7 @@ from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.merkle import EditResult
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, Reader, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, Reader, child_id, decode_node
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
@@ -65,7 +65,7 @@ class NodeCache:
         known = self._new.nodes.get(name)
         if known is not None:
             return known[0]
-        if name == EMPTY:
+        if name == EMPTY_ROOT:
             return EMPTY_NODE
         known = self._old.nodes.get(name)
         if known is None:
@@ -78,7 +78,7 @@ class NodeCache:
 
     def read_once(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
         """Return a node as `read` does, but do not add it to the cache."""
-        if name == EMPTY:
+        if name == EMPTY_ROOT:
             return EMPTY_NODE
         known = self._new.nodes.get(name) or self._old.nodes.get(name)
         if known is not None:
@@ -202,7 +202,7 @@ class View:
         """Close the view, so that tree nodes only it needed can be removed."""
         self._release(self.head.seq)
 
-    def at(self, root: bytes, graves: bytes = EMPTY) -> "View":
+    def at(self, root: bytes, graves: bytes = EMPTY_ROOT) -> "View":
         """Return a view of historical trees. Close either that view or this one, not both."""
         head = msgspec.structs.replace(self.head, root=root, graves=graves)
         return View(head, self.cache, self._release)
@@ -227,7 +227,7 @@ class View:
     def entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key, live or deleted, or None."""
         data = self.live_data(key)
-        if data is None and self.head.graves != EMPTY:
+        if data is None and self.head.graves != EMPTY_ROOT:
             data = merkle.get(self.head.graves, self._read, key)
         return None if data is None else decode_entry(data)
 

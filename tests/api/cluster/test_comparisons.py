@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.storage.tree import views as shelf_module
 from aeorsync.storage.tree.views import MAX_PINNED_VIEWS, PinnedViews
 from aeorsync.wire.framing import Kind
@@ -32,7 +32,7 @@ def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Br
     head = call.repository.head
     roots = {"root_hash": head.root.hex(), "graves_hash": head.graves.hex(), "seq": head.seq}
     assert ask(call) == {**roots, "node_id": head.node, "nodes": [], "missing": [], "more": False}
-    assert head.graves != EMPTY
+    assert head.graves != EMPTY_ROOT
     told = ask(call, head.root.hex(), "ab" * 32)
     [node] = told["nodes"]
     body = base64.b64decode(node["data"])

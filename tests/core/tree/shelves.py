@@ -1,7 +1,7 @@
 """Trees in memory."""
 
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, child_id, decode_node
 
 
 class Shelf:
@@ -13,16 +13,16 @@ class Shelf:
 
     def read(self, name: bytes) -> Node:
         self.reads += 1
-        return EMPTY_NODE if name == EMPTY else decode_node(self.nodes[name])
+        return EMPTY_NODE if name == EMPTY_ROOT else decode_node(self.nodes[name])
 
-    def grow(self, items: dict, root: bytes = EMPTY) -> bytes:
+    def grow(self, items: dict, root: bytes = EMPTY_ROOT) -> bytes:
         """Edit a tree, the empty one by default; returns the new root."""
         made = edit(root, self.read, dict(items))
         self.nodes.update(made.new_bodies)
         return made.root
 
     def reachable(self, root: bytes) -> set[bytes]:
-        if root == EMPTY:
+        if root == EMPTY_ROOT:
             return set()
         node = self.read(root)
         return {root}.union(*(self.reachable(child_id(ref)) for ref in node.values if node.level))

@@ -9,7 +9,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, child_positions
 from aeorsync.core.tree.diff import RemoteTreeWalk, LocalTree, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, encode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, encode_node
 from aeorsync.errors import BadRequestError
 from tests.core.tree.shelves import Shelf, differences
 
@@ -80,7 +80,7 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
 
 def test_request_limit_bounds_memory_use() -> None:
     shelf = Shelf()
-    tree = LocalTree(EMPTY, shelf.read)
+    tree = LocalTree(EMPTY_ROOT, shelf.read)
     descent = RemoteTreeWalk(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.begin(tree))
     while names := descent.needed_node_ids(4):
@@ -91,7 +91,7 @@ def test_request_limit_bounds_memory_use() -> None:
 
 def test_missing_node_skips_only_its_subtree() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
-    tree, descent = LocalTree(EMPTY, shelf.read), RemoteTreeWalk(theirs)
+    tree, descent = LocalTree(EMPTY_ROOT, shelf.read), RemoteTreeWalk(theirs)
     found = [
         *descent.begin(tree),
         *descent.compare_node(theirs, shelf.nodes[theirs], tree),
@@ -169,4 +169,4 @@ def test_one_node_in_two_places_is_refused() -> None:
     body = encode_node(top)
     descent = RemoteTreeWalk(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
-        descent.compare_node(node_id(body), body, LocalTree(EMPTY, lambda _: EMPTY_NODE))
+        descent.compare_node(node_id(body), body, LocalTree(EMPTY_ROOT, lambda _: EMPTY_NODE))

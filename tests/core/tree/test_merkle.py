@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import EMPTY, KeyFinder, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_ROOT, KeyFinder, child_id, decode_node
 from aeorsync.errors import CorruptError
 from tests.core.tree.shelves import Shelf, differences
 
@@ -36,7 +36,7 @@ def edits_of(draw: Random, keys: list[bytes] = KEYS) -> dict[bytes, bytes | None
 @cache
 def history(seed: int) -> tuple[Shelf, list[tuple[bytes, dict[bytes, bytes]]]]:
     """The roots of a tree that was edited again and again, each with what it should hold."""
-    shelf, draw, states = Shelf(), Random(seed), [(EMPTY, {})]
+    shelf, draw, states = Shelf(), Random(seed), [(EMPTY_ROOT, {})]
     for _ in range(40):
         (root, model), edits = states[-1], edits_of(draw, PLAIN[:1000] if seed == 0 else KEYS)
         made = edit(root, shelf.read, edits)
@@ -57,7 +57,7 @@ def test_root_depends_only_on_contents_and_unused_nodes_are_dropped(seed: int) -
     shelf, states = history(seed)
     for root, model in states:
         assert root == Shelf().grow(model)
-    (root, model), one_by_one = states[-1], EMPTY
+    (root, model), one_by_one = states[-1], EMPTY_ROOT
     for key in reversed(model):
         one_by_one = shelf.grow({key: model[key]}, one_by_one)
     assert root == one_by_one
@@ -154,7 +154,7 @@ def test_edit_and_diff_touch_only_the_path_to_the_changed_key(
     made, height = edit(root, shelf.read, {keys[10_050]: b"changed"}), shelf.read(root).level + 1
     assert len(made.new_bodies) == len(made.dropped) == height
     shelf.nodes.update(made.new_bodies)
-    for old, new, start, count in ((root, made.root, b"", 1), (EMPTY, root, keys[-10], 9)):
+    for old, new, start, count in ((root, made.root, b"", 1), (EMPTY_ROOT, root, keys[-10], 9)):
         shelf.reads = 0
         assert len(list(diff(old, new, shelf.read, shelf.read, start))) == count
         assert shelf.reads <= 2 * height

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.core.paths import to_key
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -50,7 +50,7 @@ def test_a_snapshot_stays_readable_through_a_restart_right_after_it(tmp_path: Pa
     with closing(open_repository(tmp_path)) as node:
         churn(node)
         expected, kept = files(node), snapshot(node, "s")
-        assert set(kept_roots(node)) == {*kept.trees} - {EMPTY}
+        assert set(kept_roots(node)) == {*kept.trees} - {EMPTY_ROOT}
     with closing(open_repository(tmp_path)) as node:
         churn(node, 3)
         assert past(node, kept.trees) == expected

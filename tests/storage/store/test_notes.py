@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.store.base import Head
 from aeorsync.storage.store.notes import (
@@ -35,7 +35,7 @@ class Point(msgspec.Struct):
     ],
 )
 def test_note_encodings_are_stable(form: NoteEncoding[object], value: object, data: bytes) -> None:
-    store, kind = MemoryStore(Head(EMPTY, EMPTY, 0, 0, 1, 0, 7), SystemClock()), Notes("a", form)
+    store, kind = MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()), Notes("a", form)
     assert kind.at("b").read(store) is None
     kind.at("b").write(store, value)
     assert store.note("a", "b") == data

@@ -8,7 +8,7 @@ from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.cluster.push import PushReceiver
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.nodes import EMPTY, Reader
+from aeorsync.core.tree.nodes import EMPTY_ROOT, Reader
 from aeorsync.core.versions import Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import former_dots
@@ -199,7 +199,7 @@ class Node:
 
     def _entry(self, head: Head, key: bytes) -> Entry | None:
         data = merkle.get(head.root, self._read, key)
-        if data is None and head.graves != EMPTY:
+        if data is None and head.graves != EMPTY_ROOT:
             data = merkle.get(head.graves, self._read, key)
         return None if data is None else decode_entry(data)
 
