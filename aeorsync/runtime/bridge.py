@@ -62,7 +62,7 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     return await _await_future(future, on_cancel=cancel_call)
 
 
-def begin(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+def submit(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
     """Start a call of blocking code in a thread; `await_result` waits for it."""
     call = functools.partial(_call_guarding_stop, function, args, kwargs)
     return threads.worker_pool().submit(call)
@@ -73,7 +73,7 @@ async def run_shielded(function: Callable[P, T], *args: P.args, **kwargs: P.kwar
 
     Use this function to close resources: a file left open for writing would appear to be in use.
     """
-    return await await_result(begin(function, *args, **kwargs))
+    return await await_result(submit(function, *args, **kwargs))
 
 
 async def await_result(future: Future[T]) -> T:

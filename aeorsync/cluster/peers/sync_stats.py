@@ -292,14 +292,14 @@ class SyncStats:
             rows.append(self.history.begin(peer, link.address, direction, began_ms))
 
         async def end(report: CycleCounts) -> None:
-            await bridge.await_result(begun or bridge.begin(begin))
+            await bridge.await_result(begun or bridge.submit(begin))
             await self._note_report(link, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
                 tell(CycleTold(direction, took_ms, *counts, report.problem_summary))
 
-        begun = None if is_enquiry else bridge.begin(begin)
+        begun = None if is_enquiry else bridge.submit(begin)
         run = self._running[peer, direction] = began_ms, progress or Progress()
         try:
             report = await run[1].run(cycle)
