@@ -22,7 +22,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Caller:
+class _CancellationFlag:
     """Tells a call in a thread whether its caller was cancelled."""
 
     __slots__ = ("has_left",)
@@ -31,7 +31,7 @@ class _Caller:
         self.has_left = False
 
 
-_caller: contextvars.ContextVar[_Caller | None] = contextvars.ContextVar("caller", default=None)
+_caller: contextvars.ContextVar[_CancellationFlag | None] = contextvars.ContextVar("caller", default=None)
 
 
 def raise_if_cancelled() -> None:
@@ -50,7 +50,7 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     If the caller is cancelled, a call that has not started is skipped, and a running call is
     awaited.
     """
-    caller, context = _Caller(), contextvars.copy_context()
+    caller, context = _CancellationFlag(), contextvars.copy_context()
     context.run(_caller.set, caller)
     call = functools.partial(context.run, _call_guarding_stop, function, args, kwargs)
     future: Future[T] = threads.worker_pool().submit(call)
