@@ -111,11 +111,11 @@ async def _await_future(future: Future[T], on_cancel: Callable[[], object] | Non
             raise UnavailableError("The node is shutting down.") from error
         if on_cancel is not None:
             on_cancel()
-        await _until_done(waiter)
+        await _wait_ignoring_cancellation(waiter)
         raise
 
 
-async def _until_done(waiter: asyncio.Future[T]) -> None:
+async def _wait_ignoring_cancellation(waiter: asyncio.Future[T]) -> None:
     # The scope blocks repeated cancellation by anyio, which would cause a busy loop. The loop
     # absorbs cancellation by asyncio.
     with anyio.CancelScope(shield=True):
