@@ -52,7 +52,7 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """
     caller, context = _CancellationFlag(), contextvars.copy_context()
     context.run(_caller.set, caller)
-    call = functools.partial(context.run, _call_guarding_stop, function, args, kwargs)
+    call = functools.partial(context.run, _call_wrapping_stop_iteration, function, args, kwargs)
     future: Future[T] = threads.worker_pool().submit(call)
 
     def cancel_call() -> None:
@@ -64,7 +64,7 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
 
 def submit(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
     """Start a call of blocking code in a thread; `await_result` waits for it."""
-    call = functools.partial(_call_guarding_stop, function, args, kwargs)
+    call = functools.partial(_call_wrapping_stop_iteration, function, args, kwargs)
     return threads.worker_pool().submit(call)
 
 
@@ -87,7 +87,7 @@ async def await_result(future: Future[T]) -> T:
     return await _await_future(future, on_cancel=None)
 
 
-def _call_guarding_stop(
+def _call_wrapping_stop_iteration(
     function: Callable[..., T], args: Sequence[object], named: dict[str, object]
 ) -> T:
     try:
