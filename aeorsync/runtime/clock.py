@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Protocol
 
 
-def exact_time(ms: int) -> str:
+def format_exact_time(ms: int) -> str:
     """Return a local time to the millisecond, as ``--at`` reads it in any time zone."""
     moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms)
     return moment.astimezone().isoformat(" ", "milliseconds")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from tests.cli.test_errors import COMMANDS
 from tests.house.test_recommended_commands import all_recommended
 from tests.nodes.conftest import Run
@@ -91,7 +91,7 @@ def moment(run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.Monk
         client.fork("trial")
         client.put("/site/new.css", b"content of a fork", fork="trial")
         client.make_private("/diary", passphrase="sesame")
-        then = exact_time(client.stat("/diary").updated_at)
+        then = format_exact_time(client.stat("/diary").updated_at)
     run("sync", "docs", f"{node.url}/notes")
     run("put", "-", "/diary/monday", give=b"rain")
     run("fork", "promote", make_conflict(node, PLAN))

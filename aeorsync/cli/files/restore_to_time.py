@@ -32,7 +32,7 @@ from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = (
@@ -84,7 +84,7 @@ def restore_to_time(
         print_json({**to_json(done), **fields, **failures.as_json()})
     else:
         print_lines(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
-        print_lines(*target.skipped_folder_hints("--at", exact_time(moment)))
+        print_lines(*target.skipped_folder_hints("--at", format_exact_time(moment)))
     failures.raise_if_any(where)
 
 
@@ -116,7 +116,7 @@ async def _preview_on_server(client: BaseClient, where: ServerPath, moment: int)
         if not (is_same and (await client.stat(path)).is_folder):
             await client.version_at(path, moment)
     if plan.earliest is not None:
-        command = path_command("restore", where, "--at", exact_time(plan.earliest))
+        command = path_command("restore", where, "--at", format_exact_time(plan.earliest))
         raise CommandError(
             f"{display_path(where)} had no files on the server {format_moment(moment)}, so a restore"
             " would delete everything. Nothing was changed. Its history begins"
@@ -237,5 +237,5 @@ def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
     if only is not None and (only.path, only.change) == (where.path, "back"):
         # ``--at`` never deletes the one path that it is given.
         return suggestion_lines("to undo that", path_command("rm", where))
-    command = path_command("restore", where, "--at", exact_time(done.before))
+    command = path_command("restore", where, "--at", format_exact_time(done.before))
     return suggestion_lines("to undo that", command)

@@ -15,7 +15,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Restored
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 
 _MAX_VERSIONS: Final = 100_000
 
@@ -89,7 +89,7 @@ def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
     if done.auto_snapshot is not None:
         source = "--snapshot", done.auto_snapshot
     elif done.before is not None:
-        source = "--at", exact_time(done.before)
+        source = "--at", format_exact_time(done.before)
     else:
         return []
     return suggestion_lines("to undo that", path_command("restore", where, *source))

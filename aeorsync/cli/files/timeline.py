@@ -10,7 +10,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import aligned_lines, author_name
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def timeline_lines(
             yield Text(f"{_INDENT}Possible damage: {reason}.", "bold red")
             yield Text(f"{_INDENT}To return to just before it, undoing all later changes too:")
         if entry.restore_at is not None and (all_commands or entry.damage is not None):
-            command = path_command("restore", where, "--at", exact_time(entry.restore_at))
+            command = path_command("restore", where, "--at", format_exact_time(entry.restore_at))
             yield Text(_INDENT + command, "cyan")
     if any(one.restore_at and not one.damage for one in entries):
         if all_commands:
@@ -61,7 +61,7 @@ def timeline_lines(
         yield Text("To restore a single file, start with: aeorsync history FILE", "dim")
     if timeline.next is not None:
         yield Text("Earlier changes:", "dim")
-        command = path_command("history", where, "--before", exact_time(timeline.next))
+        command = path_command("history", where, "--before", format_exact_time(timeline.next))
         yield Text(_INDENT + command + " --commands" * all_commands, "cyan")
 
 

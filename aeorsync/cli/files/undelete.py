@@ -30,7 +30,7 @@ from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import printable
 
 _HINT_PAUSE_MS: Final = 5_000
@@ -212,7 +212,7 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     first, paths = deleted[-1].deleted_at, _outermost_paths(deleted)
     fact = Text(f"Deleted in it {format_moment(first)}: {format_count(len(deleted), 'path')}")
     if len(paths) > _MAX_COMMANDS:
-        command = path_command("restore", where, "--at", exact_time(first - 1))
+        command = path_command("restore", where, "--at", format_exact_time(first - 1))
         return [fact, *suggestion_lines("to return to just before that", command)]
     commands = (path_command("restore", _descendant_server_path(where, path)) for path in paths)
     return [fact, *suggestion_lines("to restore that", *commands)]

@@ -56,7 +56,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.moved import add_released_names
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
@@ -420,7 +420,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
         if found.earliest is None:
             return ""
-        return f". Its history begins at {shlex.quote(exact_time(found.earliest))}"
+        return f". Its history begins at {shlex.quote(format_exact_time(found.earliest))}"
 
     async def _apply_restore(
         self,

@@ -19,7 +19,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
 
@@ -105,7 +105,7 @@ def release_command(root: Path, side: Side) -> str:
 def restore_command(root: Path, hold: Hold) -> str:
     """Return the command that brings back the files of a hold, on both sides."""
     # After a restore the server is as the user wants it, and only this disk lacks the files.
-    at = "now" if hold.is_restored else exact_time(hold.before_ms)
+    at = "now" if hold.is_restored else format_exact_time(hold.before_ms)
     return command_line("restore", root / hold.directory, "--at", at)
 
 

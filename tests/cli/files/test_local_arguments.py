@@ -12,7 +12,7 @@ from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import resolve_folder_target
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from tests.nodes.conftest import environment, node, run
 
 __all__ = ["environment", "node", "run"]
@@ -48,7 +48,7 @@ def output(done):
 
 def now():
     time.sleep(0.005)
-    moment = exact_time(int(time.time() * 1000))
+    moment = format_exact_time(int(time.time() * 1000))
     time.sleep(0.005)
     return moment
 

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.files import restore_to_time, undelete
 from aeorsync.client.model import MomentChange, Restored, Undeleted
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from tests.support.ports import NOBODY
 
 
@@ -28,7 +28,7 @@ def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
             patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
             time.tzset()
             for moment in (half_past_two, half_past_two + 3_600_000):
-                assert parse_moment(exact_time(moment), "--at", is_last=True) == moment
+                assert parse_moment(format_exact_time(moment), "--at", is_last=True) == moment
     finally:
         time.tzset()
 

@@ -20,7 +20,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Restored
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.clock import format_exact_time
 from tests.cli.conftest import Call
 from tests.support.nodes import NodeProcess
 from tests.support.stretching import quick_stretch
@@ -120,7 +120,7 @@ def now() -> str:
     moment = time.time_ns() // 1_000_000 + 1
     while time.time_ns() // 1_000_000 <= moment:
         pass
-    return exact_time(moment)
+    return format_exact_time(moment)
 
 
 def delete_unconfirmed(laptop: Laptop, names: Iterable[str]) -> None:
