@@ -20,7 +20,7 @@ from aeorsync.wire.limits import MAX_CHUNK
 
 T = TypeVar("T")
 _LEVEL = 1
-_SAMPLE = 4096
+_SAMPLE_SIZE = 4096
 _SAMPLED = 64 * 1024
 """Only chunks larger than this number of bytes are sampled."""
 _MIN_SIZE = 128
@@ -78,8 +78,8 @@ def compress(plain: bytes | memoryview) -> bytes | None:
     try:
         if size > _SAMPLED:
             middle = size // 2
-            sample = compressor.compress(plain[middle : middle + _SAMPLE])
-            if len(sample) >= _SAMPLE - _SAMPLE // 16:
+            sample = compressor.compress(plain[middle : middle + _SAMPLE_SIZE])
+            if len(sample) >= _SAMPLE_SIZE - _SAMPLE_SIZE // 16:
                 return None
         compressed = compressor.compress(plain)
     finally:
