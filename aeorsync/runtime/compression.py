@@ -21,7 +21,7 @@ from aeorsync.wire.limits import MAX_CHUNK
 T = TypeVar("T")
 _LEVEL = 1
 _SAMPLE_SIZE = 4096
-_SAMPLED = 64 * 1024
+_SAMPLING_THRESHOLD = 64 * 1024
 """Only chunks larger than this number of bytes are sampled."""
 _MIN_SIZE = 128
 """Smaller chunks are not compressed, because the frame overhead exceeds the savings."""
@@ -76,7 +76,7 @@ def compress(plain: bytes | memoryview) -> bytes | None:
         return None
     compressor = _compressors.acquire()
     try:
-        if size > _SAMPLED:
+        if size > _SAMPLING_THRESHOLD:
             middle = size // 2
             sample = compressor.compress(plain[middle : middle + _SAMPLE_SIZE])
             if len(sample) >= _SAMPLE_SIZE - _SAMPLE_SIZE // 16:
