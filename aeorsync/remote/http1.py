@@ -19,7 +19,7 @@ import httptools
 import httpx
 
 from aeorsync.remote.proxies import Proxy
-from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, GATHER_S, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, FLUSH_DELAY_S, LongBody
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
 MAX_BUFFERED: Final = MIB
@@ -222,7 +222,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._flush_long_body()
         elif not self._has_timer:
             self._has_timer = True
-            asyncio.get_running_loop().call_later(GATHER_S, self._on_flush_timer)
+            asyncio.get_running_loop().call_later(FLUSH_DELAY_S, self._on_flush_timer)
         if not rest.remaining:
             self._long_body = None
             self._is_complete = True

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 from aeorsync.wire.limits import MIB
 
 BODY_BLOCK_SIZE: Final = MIB
-GATHER_S: Final = 0.05
+FLUSH_DELAY_S: Final = 0.05
 """Seconds after which a partly filled buffer is delivered."""
 
 

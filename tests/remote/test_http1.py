@@ -11,7 +11,7 @@ from aeorsync.errors import TooLargeError, UnavailableError
 from aeorsync.remote import http1
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
-from aeorsync.runtime.long_body import GATHER_S
+from aeorsync.runtime.long_body import FLUSH_DELAY_S
 from aeorsync.wire.limits import KIB, MIB
 from tests.remote.servers import OK, Serve, Server, serving
 from tests.support.cycles import noise
@@ -232,7 +232,7 @@ async def test_long_body_and_the_following_response_arrive_intact(cut: int) -> N
 async def test_slow_body_is_delivered_without_waiting_for_a_full_buffer() -> None:
     parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
     async with (
-        serving(sending(HEAD, *parts, pause=2 * GATHER_S)) as way,
+        serving(sending(HEAD, *parts, pause=2 * FLUSH_DELAY_S)) as way,
         way.exchange(ASK) as answer,
     ):
         got = [await anext(answer.pieces) for _ in range(5)]
