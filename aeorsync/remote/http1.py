@@ -19,7 +19,7 @@ import httptools
 import httpx
 
 from aeorsync.remote.proxies import Proxy
-from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, FLUSH_DELAY_S, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, FLUSH_DELAY_S, LongBodyBuffer
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
 MAX_BUFFERED: Final = MIB
@@ -73,7 +73,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._is_blocked = self._is_paused = False
         # Bytes of the body that the parser has not seen, if its length is known.
         self._left = 0
-        self._long_body: LongBody | None = None
+        self._long_body: LongBodyBuffer | None = None
         self._has_timer = False
         self._waiter: asyncio.Future[None] | None = None
 
@@ -212,11 +212,11 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._non_body_bytes > MAX_HEAD:
             self.fail(httpx.RemoteProtocolError("the response headers are too long"))
         elif self._left >= BODY_BLOCK_SIZE:
-            self._long_body = LongBody(self._left)
+            self._long_body = LongBodyBuffer(self._left)
         self._pause_reading_if_full()
         self._wake_waiter()
 
-    def _buffer_long_body(self, rest: LongBody, nbytes: int) -> None:
+    def _buffer_long_body(self, rest: LongBodyBuffer, nbytes: int) -> None:
         rest.note(nbytes)
         if rest.needs_draining:
             self._flush_long_body()

@@ -39,7 +39,7 @@ EXTENSION: Final = "aeorsync.lending"
 """The key in ``scope["extensions"]`` under which the aeorsync server stores a `BudgetBinder`."""
 
 
-class LongBody:
+class LongBodyBuffer:
     """The receive buffer for the remainder of one request body."""
 
     def __init__(self, left: int, buffer_size: int = BODY_BLOCK_SIZE) -> None:

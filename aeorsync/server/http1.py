@@ -39,7 +39,7 @@ from aeorsync.api.web.problems import BODY_TIMED_OUT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
-from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, BodyMemoryBudget, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, BodyMemoryBudget, LongBodyBuffer
 from aeorsync.server.half_close import ResetWatcher
 from aeorsync.server.response import HTTP_1_0, ResponseSender, date_field, set_reset_on_close
 from aeorsync.wire import limits
@@ -584,7 +584,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def __init__(self, connection: HttpToolsProtocol, left: int) -> None:
         """Replace the connection's protocol until ``left`` more bytes have arrived."""
         self._connection = connection
-        self._rest = LongBody(left, SMALL_BUFFER)
+        self._rest = LongBodyBuffer(left, SMALL_BUFFER)
         self._budget: BodyMemoryBudget | None = None
         self._has_large_buffer = False
         self._timer: asyncio.TimerHandle | None = None
