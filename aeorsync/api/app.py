@@ -220,7 +220,7 @@ class App:
                 _PEERS_QUOTA_ACCOUNT if caller.is_peer else caller.quota_account
             )
         )
-        lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
+        lending = scope.get("extensions", {}).get(long_body.ASGI_EXTENSION, nullcontext)
         stack.enter_context(lending(memory))
         fields = [one for one in scope["headers"] if one[0] in match.endpoint.header_names]
         return Call(Request({**scope, "headers": fields}, receive), node, caller, memory)

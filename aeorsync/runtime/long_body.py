@@ -35,7 +35,7 @@ class BudgetBinder(Protocol):
         """Charge the body's memory to ``lender`` within this block."""
 
 
-EXTENSION: Final = "aeorsync.lending"
+ASGI_EXTENSION: Final = "aeorsync.lending"
 """The key in ``scope["extensions"]`` under which the aeorsync server stores a `BudgetBinder`."""
 
 

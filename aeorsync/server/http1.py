@@ -348,7 +348,7 @@ class BoundedProtocol(HttpToolsProtocol):
             sender.delay_continue()
             scope["extensions"] = {
                 socket_writer.EXTENSION: sender.socket_writer,
-                long_body.EXTENSION: self._bind_memory_budget,
+                long_body.ASGI_EXTENSION: self._bind_memory_budget,
             }
             try:
                 await app(scope, receive, sender)

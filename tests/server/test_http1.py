@@ -12,7 +12,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
-from aeorsync.runtime.long_body import EXTENSION
+from aeorsync.runtime.long_body import ASGI_EXTENSION
 from aeorsync.server import http1
 from aeorsync.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.wire import limits
@@ -254,7 +254,7 @@ class Reader:
         await until(lambda: sum(map(len, self.parts)) == size)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        lend = scope["extensions"][EXTENSION] if self.lends else contextlib.nullcontext
+        lend = scope["extensions"][ASGI_EXTENSION] if self.lends else contextlib.nullcontext
         with self.budget.new_reservation() as share, lend(share):
             message = {"more_body": True}
             while message.get("more_body"):
