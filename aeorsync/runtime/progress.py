@@ -7,5 +7,5 @@ Progress: TypeAlias = Callable[[str, int, int], None]
 """A callback that receives the activity, the amount completed and the total (0 if unknown)."""
 
 
-def quiet(_what: str, _done: int, _all: int) -> None:
+def ignore_progress(_what: str, _done: int, _all: int) -> None:
     """Report nothing."""

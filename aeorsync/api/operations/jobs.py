@@ -20,7 +20,7 @@ from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.maintenance.collector import CollectionResult
 from aeorsync.storage.maintenance.scrub import scrub
@@ -92,7 +92,7 @@ def announce_placement(node: Node, digest: str, moves: Moves) -> None:
 async def collect(
     node: Node,
     how: GcArgs,
-    progress: Progress = quiet,
+    progress: Progress = ignore_progress,
     check: Callable[[], None] = lambda: None,
 ) -> CollectionResult:
     """Collect garbage, and send events about it."""

@@ -41,7 +41,7 @@ from functools import partial
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
@@ -130,7 +130,7 @@ class Collector:
         dry_run: bool = False,
         deleted: bool = False,
         at_once: bool = False,
-        progress: Progress = quiet,
+        progress: Progress = ignore_progress,
         check: Callable[[], None] = lambda: None,
         released: ReleasedFiles = NOTHING,
         backup_days: int = BACKUP_DAYS,

@@ -14,7 +14,7 @@ from itertools import islice
 from aeorsync.core.hashing import node_id
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.repository import Repository
@@ -41,7 +41,7 @@ class ScrubResult:
 
 def scrub(
     repository: Repository,
-    progress: Progress = quiet,
+    progress: Progress = ignore_progress,
     check: Callable[[], None] = lambda: None,
 ) -> ScrubResult:
     """Read and verify all data. Blocking; takes as long as reading all data once.

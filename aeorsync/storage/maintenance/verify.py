@@ -40,7 +40,7 @@ from aeorsync.core.versions import (
     references,
 )
 from aeorsync.errors import AeorError, CorruptError
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.content.files import FileReader, PeekingSource
@@ -98,7 +98,7 @@ class VerificationResult:
 
 
 def verify(
-    repository: Repository, progress: Progress = quiet, *, repair: bool = False
+    repository: Repository, progress: Progress = ignore_progress, *, repair: bool = False
 ) -> VerificationResult:
     """Verify the whole store. Blocking; takes as long as reading all data twice.
 

@@ -25,7 +25,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
@@ -74,7 +74,7 @@ def export(
     now_ms: int,
     snapshot: str | None = None,
     base: str | None = None,
-    progress: Progress = quiet,
+    progress: Progress = ignore_progress,
 ) -> ExportResult:
     """Write the current tree or a snapshot's tree to a new file; durable on return.
 
@@ -110,7 +110,7 @@ def stream(
     early, its file has no END frame, so an import rejects it.
     """
     with closing(Catalog()) as catalog, repository.view() as view:
-        source = _ExportSource(repository, view, catalog, quiet, borrow)
+        source = _ExportSource(repository, view, catalog, ignore_progress, borrow)
         yield from source.archive(now_ms, snapshot, base)
         if source.forgotten:
             log.warning(

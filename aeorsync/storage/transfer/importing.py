@@ -26,7 +26,7 @@ import msgspec
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.versions import Content, Entry, Kind, covers, parse_entry
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.records.purges import (
@@ -64,7 +64,7 @@ def import_archive(
     path: Path,
     *,
     system: bool = False,
-    progress: Progress = quiet,
+    progress: Progress = ignore_progress,
 ) -> ImportResult:
     """Merge the entries of an archive into a repository; durable on return.
 

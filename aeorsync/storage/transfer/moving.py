@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.random_ids import is_store_used
 from aeorsync.storage.store.base import BEFORE_ALL, MISSING, UNREAD
 from aeorsync.storage.store.compression import is_sound
@@ -58,7 +58,7 @@ class Move:
         self._head = source.head()
         self._is_complete = self._has_all()
 
-    def copy(self, origin: str, progress: Progress = quiet) -> None:
+    def copy(self, origin: str, progress: Progress = ignore_progress) -> None:
         """Copy the chunks and tree nodes that the target lacks.
 
         ``origin`` is the display name of the source. Raises `CorruptError` if data in the source

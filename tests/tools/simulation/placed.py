@@ -40,7 +40,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
 from aeorsync.remote.peer import ChunkReceiver, PeerClient
-from aeorsync.runtime.progress import quiet
+from aeorsync.runtime.progress import ignore_progress
 from aeorsync.storage.changes.operations import last_deleted_version, undelete
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, PeekingSource
@@ -430,7 +430,7 @@ class Placed(Small):
 
     async def tend(self, node: PlacedNode) -> bool:
         """A node fetches what it should have; return whether it has that now."""
-        damaged = scrub(node.repository, quiet, lambda: None).damaged_chunks
+        damaged = scrub(node.repository, ignore_progress, lambda: None).damaged_chunks
         lost = {*damaged, *node.repository.damage.lost(100)}
         await node.source.fetch_chunks(lost)
         node.repository.damage.lost(1)  # it forgets those that are here again
