@@ -49,7 +49,7 @@ def uuid() -> UUID:
 
 
 @contextmanager
-def drawn_from(source: random.Random) -> Iterator[None]:
+def use_random_source(source: random.Random) -> Iterator[None]:
     """Replace the random source for the whole process. For simulations only."""
     global _source  # noqa: PLW0603  # replaces the source for all callers
     before, _source = _source, source

@@ -32,7 +32,7 @@ LONG = "é" * 127
 @pytest.fixture
 def diary(node, tmp_path, monkeypatch):
     monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
-    with randomness.drawn_from(random.Random(tmp_path.name)):
+    with randomness.use_random_source(random.Random(tmp_path.name)):
         yield Diary(node, f"/{tmp_path.name}", tmp_path)
 
 
@@ -113,7 +113,7 @@ def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forger
 
 
 def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path):
-    with pair(tmp_path) as nodes, randomness.drawn_from(random.Random(1)):
+    with pair(tmp_path) as nodes, randomness.use_random_source(random.Random(1)):
         diary = Diary(nodes[0], "/diary", tmp_path)
         a, b = diary.home(nodes[0]), diary.home(nodes[1])
 

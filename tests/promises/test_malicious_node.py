@@ -40,7 +40,7 @@ def nodes(base):
 def _seeded(monkeypatch, request):
     if "honest" not in request.node.name:  # only that test has a lagging node
         monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
-    with randomness.drawn_from(random.Random(request.node.name)):
+    with randomness.use_random_source(random.Random(request.node.name)):
         yield
 
 

@@ -107,7 +107,7 @@ def act(
         with (
             _short_pages(),
             kind.scaled(),
-            randomness.drawn_from(source),
+            randomness.use_random_source(source),
             threads.use_worker_pool(InlineCrew()),
         ):
             run = kind(schedule)
@@ -132,7 +132,7 @@ def run_whole(schedule: Schedule) -> Whole:
     try:
         with (
             _short_pages(),
-            randomness.drawn_from(source),
+            randomness.use_random_source(source),
             threads.use_worker_pool(DelayedCrew(loop, ways)),
         ):
             run = Whole(schedule, loop, ways)

@@ -299,7 +299,7 @@ def founded(size: int, kind: type[Small]) -> Small:
             source = Random(f"founded {size}")
             with (
                 kind.scaled(),
-                randomness.drawn_from(source),
+                randomness.use_random_source(source),
                 threads.use_worker_pool(InlineCrew()),
             ):
                 run = kind(Schedule(0, size, (), is_founded=False))
