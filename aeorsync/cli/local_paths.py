@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -67,13 +67,13 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
             raise CommandError(f"{error.message}\n{advice}", error.exit_code) from error
         if is_on_server:
             print_lines(
-                Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True
+                Text(escape_unprintable(f"Reading {text} as a path on the server. {advice}")), err=True
             )
             return None
         if not (os.isatty(0) or text.startswith(("/", "~")) or f"/{text}".rstrip("/") == path):
             notice = f"Reading {text} as {path}, since it is in a synced folder"
             print_lines(
-                Text(printable(f"{notice}. For the server's root, write /{text}")), err=True
+                Text(escape_unprintable(f"{notice}. For the server's root, write /{text}")), err=True
             )
     return ServerPath(node, path, text.endswith("/"), synced.local)
 
@@ -154,7 +154,7 @@ async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
 def warn_unless_syncing(local: Path) -> None:
     """Warn that a server change has not reached a local path, unless a client is syncing it."""
     for synced in find_synced_paths(str(local))[:1]:
-        folder = printable(synced.status.local)
+        folder = escape_unprintable(synced.status.local)
         if synced.status.direction == "push":
             pending = f"{folder} is upload-only, so the local files are unchanged."
         elif not synced.record.is_running:

@@ -35,7 +35,7 @@ from aeorsync.errors import (
     UnconfirmedError,
     UntrustedError,
 )
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -186,7 +186,7 @@ def print_response(
 def _escape_json(value: Any) -> Any:  # noqa: ANN401  # any JSON
     """Return a JSON value with all texts escaped for a terminal."""
     if isinstance(value, str):
-        return printable(value)
+        return escape_unprintable(value)
     if isinstance(value, dict):
         return {name: _escape_json(value) for name, value in value.items()}
     return list(map(_escape_json, value)) if isinstance(value, list) else value

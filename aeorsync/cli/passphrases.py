@@ -12,7 +12,7 @@ from aeorsync.config.settings import (
     read_secret,
 )
 from aeorsync.errors import StartupError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _TERMINAL: Final = "/dev/tty"
 
@@ -44,7 +44,7 @@ def _prompt_passphrase(root: str, variable: str, *, is_new: bool) -> str:
             f" terminal to ask at. Nothing was changed. Set {variable}, or {variable}_FILE",
             Exit.USAGE,
         )
-    typed = _prompt_hidden(f"{what.capitalize()} of {printable(root)} (not shown)")
+    typed = _prompt_hidden(f"{what.capitalize()} of {escape_unprintable(root)} (not shown)")
     if not typed:
         raise StartupError("a passphrase cannot be empty; nothing was changed", Exit.USAGE)
     if is_new and typed != _prompt_hidden("The same again"):

@@ -12,7 +12,7 @@ from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 commands = Commands()
 _MAX_PATHS_SHOWN: Final = 10
@@ -46,7 +46,7 @@ def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
         *(
-            Text(f"  {printable(reply[field])}", "red")
+            Text(f"  {escape_unprintable(reply[field])}", "red")
             for field in _PROBLEM_FIELDS
             if reply.get(field)
         ),
@@ -60,7 +60,7 @@ def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType
 
 def _format_node_name(reply: JsonResponse) -> str:
     node = f"node {reply['node_id']}"
-    return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
+    return f"{escape_unprintable(reply['name'])} ({node})" if reply.get("name") else node
 
 
 def _render_long_absence_notice(
@@ -79,7 +79,7 @@ def _render_long_absence_notice(
     delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
     return [
         Text(f"  {since}; other nodes deleted these files in the meantime:", "yellow"),
-        *(Text(f"    {printable(path)}") for path in shown),
+        *(Text(f"    {escape_unprintable(path)}") for path in shown),
         *([Text(f"    and {left:,} more")] if left else []),
         Text("  Syncing is paused until you decide:", "yellow"),
         Text(f"    {delete}    also delete them on this node", "cyan"),
@@ -90,7 +90,7 @@ def _render_long_absence_notice(
 def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
-    return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
+    return [Text(f"  search is unavailable: {escape_unprintable(problem)}", "yellow")] if problem else []
 
 
 def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list[RenderableType]:
@@ -98,7 +98,7 @@ def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list
     if not keys:
         return []
     gone = " (deleted, but it can be restored)"
-    lines = [f"    {printable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys]
+    lines = [f"    {escape_unprintable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys]
     purge_paths = dict.fromkeys(one["folder"] or one["path"] for one in keys)
     purges = [node_command(node, "purge", path) for path in purge_paths]
     if not any(one["is_valid"] for one in keys):

@@ -49,7 +49,7 @@ def redact(text: str) -> str:
     """Return ``text`` on one line, masked, escaped and at most ``TEXT_MAX`` characters long."""
     if len(text) > TEXT_MAX:
         text = f"{text[:TEXT_MAX]}..."
-    return printable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_masked, _SECRET.sub(_masked, text))))
+    return escape_unprintable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_masked, _SECRET.sub(_masked, text))))
 
 
 def format_tree_key(key: bytes) -> str:
@@ -62,7 +62,7 @@ def _masked(found: re.Match[str]) -> str:
     return f"{found[1]}{MASK}"
 
 
-def printable(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """Return ``text`` on one line, with unprintable characters escaped; masks no secrets."""
     return text if text.isprintable() else "".join(map(_escape_character, text))
 

@@ -26,7 +26,7 @@ from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -118,7 +118,7 @@ def create(
     created = caller.request("POST", "/auth/keys", body)
     caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):
-        print_lines(Text(printable(f"warning: {text}")), err=True)
+        print_lines(Text(escape_unprintable(f"warning: {text}")), err=True)
     warn_of_unmatched_denials(node, api_rules)
     if _is_root_key(created) and not (root or should_confirm):
         text = "warning: a root key was created because no rule was given; pass --root to confirm"
@@ -145,7 +145,7 @@ def revoke(
     if found["is_current"]:
         confirm("This is the key you are using. Revoke it?", is_agreed=yes)
     else:
-        confirm_at_terminal(f"Revoke the key {printable(name)} permanently?", is_agreed=yes)
+        confirm_at_terminal(f"Revoke the key {escape_unprintable(name)} permanently?", is_agreed=yes)
     query = urlencode({"with_made": str(with_made).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _render_revoked_key)

@@ -9,7 +9,7 @@ from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -69,4 +69,4 @@ def console(
 def console_link_at(url: str, link: str) -> str:
     """Return a console link that a node created, using the address that reaches the node."""
     # The node may not know that address.
-    return f"{url}/console/{''.join(printable(link).partition('#')[1:])}"
+    return f"{url}/console/{''.join(escape_unprintable(link).partition('#')[1:])}"

@@ -18,7 +18,7 @@ from aeorsync.cli.output.text import (
     skipped_private_lines,
 )
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -65,7 +65,7 @@ def create(
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
     created = run_with_client(caller.node, lambda client: client.fork(name, base))
-    called = printable(created.name)
+    called = escape_unprintable(created.name)
     text = f"created fork {called}; try changes in it with --fork {called}"
     caller.show(_to_json(created), lambda _: [Text(text)])
 
@@ -98,7 +98,7 @@ def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
 def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
-        f"Delete the fork {printable(fork)}? Its changes cannot be restored.", is_agreed=yes
+        f"Delete the fork {escape_unprintable(fork)}? Its changes cannot be restored.", is_agreed=yes
     )
     run_with_client(caller.node, lambda client: client.abandon(fork))
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
@@ -121,7 +121,7 @@ def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
 def _render_fork_changes(reply: JsonResponse) -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
     lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in reply["items"]]
-    return [Text(printable(line)) for line in lines] or [Text("nothing was changed", "dim")]
+    return [Text(escape_unprintable(line)) for line in lines] or [Text("nothing was changed", "dim")]
 
 
 def _to_json(found: object) -> Any:  # noqa: ANN401  # any JSON

@@ -24,7 +24,7 @@ from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, Startu
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress as Tell
-from aeorsync.runtime.redact import printable, redact
+from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.collector import CollectionResult, Collector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
@@ -204,7 +204,7 @@ def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
         (
             one.kind,
             _HASH_PATTERN.sub(r"\1…", redact(one.text)),
-            Text(printable(one.path or "-")) + _tree_label(one),
+            Text(escape_unprintable(one.path or "-")) + _tree_label(one),
         )
         for one in found.findings[:_MAX_SHOWN]
     ]

@@ -28,7 +28,7 @@ from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -137,7 +137,7 @@ def share(
         created = send_request(what.node, "POST", "/auth/keys", wish.request_body(what.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
     for text in created.get("warnings", ()):
-        print_lines(Text(printable(text), "yellow"), err=True)
+        print_lines(Text(escape_unprintable(text), "yellow"), err=True)
 
 
 def _ask_password() -> str:

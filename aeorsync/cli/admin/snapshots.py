@@ -20,7 +20,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -74,7 +74,7 @@ def create(
 def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a snapshot on all nodes. Files that exist only in it are lost."""
     confirm_at_terminal(
-        f"Delete the snapshot {printable(snapshot)}? Files that exist only in it cannot be "
+        f"Delete the snapshot {escape_unprintable(snapshot)}? Files that exist only in it cannot be "
         "restored.",
         is_agreed=yes,
     )
@@ -129,7 +129,7 @@ def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
         return [Text("no snapshots")]
     rows = [
         (
-            Text(printable(str(one["name"])), "bold"),
+            Text(escape_unprintable(str(one["name"])), "bold"),
             format_time(int(one["created_at"])),
             str(one["metadata"].get("type", "")),
             str(one["id"]) + ("" if one["available"] else " (not all on this node yet)"),

@@ -19,7 +19,7 @@ from aeorsync.core.globs import literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, fold_case, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -38,7 +38,7 @@ def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -
         # The change itself has succeeded, so a failed check must not fail the command.
         with suppress(CommandError, BadRequestError, NotFoundError):
             if problem := _describe_mismatch(node, parse(text)):
-                print_lines(Text(printable(f"warning: {what} {problem}"), "yellow"), err=True)
+                print_lines(Text(escape_unprintable(f"warning: {what} {problem}"), "yellow"), err=True)
 
 
 def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:

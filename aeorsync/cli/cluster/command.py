@@ -29,7 +29,7 @@ from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.core.addresses import expand_address
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -162,7 +162,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     """
     node = caller.node
     member = find_node(node, name, MEMBERS_ROUTE)
-    called = printable(name)
+    called = escape_unprintable(name)
     orphans = _describe_orphaned_data(node, member["node_id"])
     text = (
         f"Remove {called} permanently? Data that exists only on that node stays there, "
@@ -260,7 +260,7 @@ def set_role(
     effect = (
         "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
     )
-    lines = [Text(f"{printable(name)} {effect}")]
+    lines = [Text(f"{escape_unprintable(name)} {effect}")]
     if _REPLICA_ONLY_BY_ROLE[role]:
         text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
@@ -293,7 +293,7 @@ def push_config(
             "node_id": theirs["node_id"],
             "cluster": ours["cluster"],
         }
-        text = f"{printable(url)} is in this cluster; its settings sync automatically"
+        text = f"{escape_unprintable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
     known = Profiles.for_current_user().ca_fingerprint_of(node.url)
@@ -421,7 +421,7 @@ def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
         raise
-    return "\n".join(map(printable, reply["lines"]))
+    return "\n".join(map(escape_unprintable, reply["lines"]))
 
 
 def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
@@ -458,7 +458,7 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
 
 def _render_leave_result(node: TargetNode, state: JsonResponse) -> list[Text]:
     if state["deleted"]:
-        return [Text(printable(describe_leaving(state)), "yellow")]
+        return [Text(escape_unprintable(describe_leaving(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]
     if state["removed"]:
         lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))

@@ -13,7 +13,7 @@ from aeorsync.cli.output.text import format_count, format_size, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 PlacementByNode: TypeAlias = dict[int, JsonResponse]
 """Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
@@ -279,11 +279,11 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
         yield reply["shut_out"]
     for trouble in ("lost_packs", "held_back"):
         if reply.get(trouble):
-            yield printable(reply[trouble])
+            yield escape_unprintable(reply[trouble])
     for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
-        yield f"{display_name(reply['nodes'][0])}: {printable(text)}"
+        yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
     for folder in reply.get("unwritten", ()):
-        names = ", ".join(map(printable, folder["writers"]))
+        names = ", ".join(map(escape_unprintable, folder["writers"]))
         command = _command(
             target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
         )

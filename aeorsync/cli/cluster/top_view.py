@@ -40,7 +40,7 @@ from aeorsync.client.model import Conflict, Event
 from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
 _DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
@@ -71,7 +71,7 @@ class NodeRow:
 
     def __init__(self, node: JsonResponse, link: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
-        self.name = printable(display_name(node))
+        self.name = escape_unprintable(display_name(node))
         self.connection = link
         presence = node["presence"]
         limits = [
@@ -83,10 +83,10 @@ class NodeRow:
             Text(presence, PRESENCE_COLORS.get(presence, "")),
             Text(format_lag(node)),
             Text(_format_transfer_speed(link)),
-            Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
+            Text(escape_unprintable("; ".join(limits)) if limits else "everything" if link else ""),
         )
         self.note = _format_transfer_progress(link) or (
-            "" if self.is_paused else printable(node["reason"] or "")
+            "" if self.is_paused else escape_unprintable(node["reason"] or "")
         )
 
     @property
@@ -118,7 +118,7 @@ def _format_transfer_progress(link: dict[str, Any] | None) -> str:
         return ""
     done, total = running["files_done"], running["files_total"]
     size = f"{decimal(running['bytes_done'])} of {decimal(running['bytes_total'])}"
-    return f"{done:,} of {total:,} files, {size}  {printable(running['path'] or '')}"
+    return f"{done:,} of {total:,} files, {size}  {escape_unprintable(running['path'] or '')}"
 
 
 class Box(ModalScreen[bool]):
@@ -247,7 +247,7 @@ class ClusterView(App[None]):
             members = await self._client.call("GET", "/sync/members")
             found = await self._client.call("GET", "/sync/conflicts", query={"limit": 100})
         except AeorError as error:
-            self._error_text = printable(error_text(error))
+            self._error_text = escape_unprintable(error_text(error))
             self._draw_note()
         else:
             self._error_text = ""
@@ -333,7 +333,7 @@ class ClusterView(App[None]):
                 if outcome := await work():
                     self.notify(outcome, markup=False)
             except AeorError as error:
-                self.notify(printable(error_text(error)), severity="error", markup=False)
+                self.notify(escape_unprintable(error_text(error)), severity="error", markup=False)
             self._refresh_needed.set()
 
         self.run_worker(run_and_notify())
@@ -410,7 +410,7 @@ class ClusterView(App[None]):
                 reply = await self._client.call(
                     "GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
                 )
-                orphans = [*map(printable, reply["lines"])]
+                orphans = [*map(escape_unprintable, reply["lines"])]
             text = (
                 "Use this for a machine that is lost, sold or broken. Data that exists only "
                 "on that node stays there. All nodes will reject it, and it can only rejoin "
@@ -429,9 +429,9 @@ def _describe_sync_outcome(report: JsonResponse, direction: str, who: str) -> st
     """Summarize the result of a pull or push."""
     problems: list[dict[str, Any]] = [one for one in report["results"] if not one["ok"]]
     if problems:
-        return f"{direction} failed: {printable(str(problems[0].get('error')))}"
+        return f"{direction} failed: {escape_unprintable(str(problems[0].get('error')))}"
     if report["skipped"]:
-        return f"{who} was skipped: {printable(report['skipped'][0]['reason'])}"
+        return f"{who} was skipped: {escape_unprintable(report['skipped'][0]['reason'])}"
     changed = sum(one.get("operations_applied") or 0 for one in report["results"])
     return f"{direction}: {format_count(changed, 'change')}, {who}"
 
@@ -471,7 +471,7 @@ class ConflictList(Screen[None]):
             try:
                 await work()
             except AeorError as error:
-                self.notify(printable(error_text(error)), severity="error", markup=False)
+                self.notify(escape_unprintable(error_text(error)), severity="error", markup=False)
                 if work != self._load:
                     self._run_in_background(self._load)
 
@@ -480,7 +480,7 @@ class ConflictList(Screen[None]):
     async def _load(self) -> None:
         self._conflicts, self._selected = await self._client.conflicts(), None
         lines = [
-            Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._conflicts
+            Text(f"{escape_unprintable(one.path)}  {describe_conflict(one)}") for one in self._conflicts
         ]
         head = "Conflicts: Enter shows the versions of one" if lines else "No conflicts"
         self._show(head, lines)
@@ -497,17 +497,17 @@ class ConflictList(Screen[None]):
         conflict = self._selected
         if conflict is None:
             self._selected = self._conflicts[event.cursor_row]
-            head = f"{printable(self._selected.path)}: select the version to keep and press Enter"
+            head = f"{escape_unprintable(self._selected.path)}: select the version to keep and press Enter"
             self._show(head, [format_version_line(one) for one in self._selected.versions])
             return
         version = conflict.versions[event.cursor_row]
         # Clear the list, so a second Enter does nothing while the request is pending.
-        self._show(f"{printable(conflict.path)} ...", [])
+        self._show(f"{escape_unprintable(conflict.path)} ...", [])
 
         async def resolve() -> None:
             done = await self._client.resolve(conflict.path, version.id, if_match=conflict.etag)
             self._last_resolved = conflict.path, done.version
-            self.notify(f"{printable(conflict.path)} is resolved; press u to undo", markup=False)
+            self.notify(f"{escape_unprintable(conflict.path)} is resolved; press u to undo", markup=False)
             await self._load()
 
         self._run_in_background(resolve)

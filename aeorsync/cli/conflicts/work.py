@@ -35,7 +35,7 @@ from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 T = TypeVar("T")
 _CONFLICT_DESCRIPTIONS: Final = {
@@ -181,11 +181,11 @@ def keep_both(
         for one in done:
             if not one.copies:
                 print_lines(
-                    Text(f"{printable(one.path)}: resolved; there was no other version to save")
+                    Text(f"{escape_unprintable(one.path)}: resolved; there was no other version to save")
                 )
             for copy in one.copies:
-                text = f"the other version is now {printable(copy.path)}"
-                print_lines(Text(f"{printable(one.path)}: {text}"))
+                text = f"the other version is now {escape_unprintable(copy.path)}"
+                print_lines(Text(f"{escape_unprintable(one.path)}: {text}"))
         if done and not _opened_private_folder(wanted):
             undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
             print_lines(Text("To undo it:"), Text(f"  {undo}", "cyan"))
@@ -234,10 +234,10 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
         print_json({"undone": to_json(done), "errors": failed})
     else:
         for one in done:
-            print_lines(Text(f"{printable(one.path)} is in conflict again, as it was"))
+            print_lines(Text(f"{escape_unprintable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
                 print_lines(
-                    Text(f"  {printable(copy.path)} is kept because it was modified", "yellow")
+                    Text(f"  {escape_unprintable(copy.path)} is kept because it was modified", "yellow")
                 )
     _report_failures(failed, "reopened")
 
@@ -281,7 +281,7 @@ def _report_failures(failed: _Failures, verb: str = "resolved") -> None:
         CommandError: At least one conflict failed.
     """
     for problem in failed:
-        text = f"{printable(problem['path'])}: {printable(problem['error'])}"
+        text = f"{escape_unprintable(problem['path'])}: {escape_unprintable(problem['error'])}"
         print_lines(Text(text, "yellow"), err=True)
     if failed:
         raise CommandError(f"{format_count(len(failed), 'conflict')} not {verb}", is_reported=True)
@@ -290,7 +290,7 @@ def _report_failures(failed: _Failures, verb: str = "resolved") -> None:
 def _result_lines(node: TargetNode, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:
     """Yield lines for the chosen version, the discarded ones and their restore commands."""
     conflict, chosen, kept = done
-    path = printable(conflict.path)
+    path = escape_unprintable(conflict.path)
     if chosen.deleted:
         yield Text(f"{path}: {'would be' if dry_run else 'is'} deleted")
     else:
@@ -411,7 +411,7 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
         if is_base and not row.conflict and row.size <= MAX_DIFF_BYTES:
             body = await client.read(conflict.path, version=row.version)
             return (
-                f"base ({format_time(row.updated_at)}, snapshot {printable(row.snapshot)})",
+                f"base ({format_time(row.updated_at)}, snapshot {escape_unprintable(row.snapshot)})",
                 body,
             )
     if base is not None and base.href is not None:
@@ -425,7 +425,7 @@ async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[st
 def format_version_line(version: ConflictVersion) -> Text:
     """Format a version's kind, size, time, author and node."""
     what = "deleted" if version.deleted else f"{version.kind}, {format_size(version.size)}"
-    node = printable(version.node_name or f"node {version.node_id}")
+    node = escape_unprintable(version.node_name or f"node {version.node_id}")
     author = version.author
     who = "" if author is None else f" by {author_name(*astuple(author))}"
     shown = "  shown" if version.is_winner else ""
@@ -435,19 +435,19 @@ def format_version_line(version: ConflictVersion) -> Text:
 
 
 def _render_conflict(conflict: Conflict) -> Iterable[Text]:
-    yield Text.assemble((printable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
+    yield Text.assemble((escape_unprintable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
     for at, version in enumerate(conflict.versions, 1):
         yield Text(f"\n{at}  ") + format_version_line(version)
-        yield Text(f"   version {printable(version.id)}", "dim")
+        yield Text(f"   version {escape_unprintable(version.id)}", "dim")
         if version.target:
-            yield Text(f"   points to {printable(version.target)}")
+            yield Text(f"   points to {escape_unprintable(version.target)}")
     yield Text("\nCompare: aeorsync conflicts diff PATH", "dim")
     yield Text("Resolve: aeorsync conflicts resolve PATH --pick NUMBER", "dim")
 
 
 def describe_conflict(conflict: Conflict) -> str:
     """Return why a path has several versions, in a few words."""
-    return printable(_CONFLICT_DESCRIPTIONS.get(conflict.conflict_type, conflict.conflict_type))
+    return escape_unprintable(_CONFLICT_DESCRIPTIONS.get(conflict.conflict_type, conflict.conflict_type))
 
 
 def _is_below(path: str, where: ServerPath) -> bool:

@@ -16,7 +16,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.core.paths import parse
 from aeorsync.core.text import decode_text
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.invitations import local_folder_name
 
 EPILOG: Final = """\
@@ -151,7 +151,7 @@ def _confirm_sharing(local: Path, advice: str) -> None:
     """Ask before sharing a folder that is not empty or is hidden."""
     state = "is not empty" if _has_user_files(local) else "is a hidden folder"
     text = (
-        f"{printable(str(local))} {state}. Whoever invited you could read and change everything"
+        f"{escape_unprintable(str(local))} {state}. Whoever invited you could read and change everything"
         " in it."
     )
     if not (sys.stdin.isatty() and ask_yes_no(f"{text} Share it?")):

@@ -31,7 +31,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import RawValue
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.cli.devices.service import ServiceManager
@@ -176,7 +176,7 @@ def _resolve_invited_folder(
                 f"{local} is a file; invite to the folder that it is in", Exit.USAGE
             )
         where = "" if is_url else " here, nor on the node"
-        raise CommandError(f"there is no folder {printable(text)}{where}", Exit.NOT_FOUND)
+        raise CommandError(f"there is no folder {escape_unprintable(text)}{where}", Exit.NOT_FOUND)
     if found is not None:
         from aeorsync.config.settings import resolve_target  # noqa: PLC0415
 
@@ -270,7 +270,7 @@ def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:
     if not is_public and run_with_client(node, lambda client: _is_empty(client, path)):
         return
     readers = "anyone with its public link" if is_public else f"everyone with access to {path}"
-    text = printable(
+    text = escape_unprintable(
         f"{path} exists on the node already. {local} would be merged with it, and {readers}"
         " could read your files."
     )
@@ -296,13 +296,13 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
 def _print_invitation(invitation: JsonResponse) -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
     print_lines(
-        Text.assemble("On the other computer:  ", (printable(invitation["command"]), "bold"))
+        Text.assemble("On the other computer:  ", (escape_unprintable(invitation["command"]), "bold"))
     )
     if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
         print_lines(
-            Text(UNENCRYPTED_WARNING.format(printable(invitation["url"])), "yellow"), err=True
+            Text(UNENCRYPTED_WARNING.format(escape_unprintable(invitation["url"])), "yellow"), err=True
         )
     text = f"The code works once, until {until:%H:%M}."
     if invitation["path"] is None or not sys.stdout.isatty():
@@ -338,7 +338,7 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     state = run_with_client(node, poll_until_closed)
-    name = printable(state["label"] or "")
+    name = escape_unprintable(state["label"] or "")
     if state["state"] == "ended":
         reason = "after three wrong attempts" if not state["tries_left"] else "unused"
         raise CommandError(f"The code has expired {reason}. Run this command again for a new one")
@@ -346,5 +346,5 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
         print_lines(Text(f"{name} joins the cluster."))
         return
     may = "read and change" if may_write else "read"
-    what = f"It may {may} {printable(invitation['path'])}; to revoke its access:"
+    what = f"It may {may} {escape_unprintable(invitation['path'])}; to revoke its access:"
     print_lines(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))

@@ -19,7 +19,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _MAX_FORGET_ATTEMPTS: Final = 40
 _RETRY_DELAY_S: Final = 0.25
@@ -36,7 +36,7 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
 
 def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:
     """Ask at the terminal whether the new cluster may get the folder; raise unless it may."""
-    text = printable(
+    text = escape_unprintable(
         f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."
         " Whoever invited you could read and change everything in the folder."
     )

@@ -30,7 +30,7 @@ from aeorsync.cli.output.text import print_lines
 from aeorsync.config import service_environment, services
 from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.disk import durable
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _COMMAND_TIMEOUT_S: Final = 60
 _BOOTSTRAP_PAUSES_S: Final = (0.25, 0.5, 1, 2, 4, 8, 16)
@@ -158,7 +158,7 @@ def read_log_tail(service: Service, manager: ServiceManager, since_ms: int) -> s
     done = _run_program(
         "journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat"
     )
-    return "" if done is None else printable(" ".join(done.stdout.split()))
+    return "" if done is None else escape_unprintable(" ".join(done.stdout.split()))
 
 
 def service_command(service: Service) -> list[str]:
@@ -225,7 +225,7 @@ def _upgrade_restart_rules(unit: str, name: str) -> str:
 
 def _warn_of_edited_file(file: Path, command: str) -> None:
     text = f"{file} was edited by hand and is left unchanged. The default command is: {command}"
-    print_lines(Text(printable(text), "yellow"), err=True)
+    print_lines(Text(escape_unprintable(text), "yellow"), err=True)
 
 
 def _write_keeping_mode(file: Path, data: bytes) -> None:

@@ -6,7 +6,7 @@ from typing import Final
 from rich.text import Text
 
 from aeorsync.cli.output.text import format_size, print_lines
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.limits import MIB
 
 MAX_DIFF_BYTES: Final = 8 * MIB
@@ -24,7 +24,7 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
     if old_lines is None or new_lines is None:
         print_lines(
             Text(
-                f"{printable(path)} is not text: {format_size(len(old_bytes))} in {old_name},"
+                f"{escape_unprintable(path)} is not text: {format_size(len(old_bytes))} in {old_name},"
                 f" {format_size(len(new_bytes))} in {new_name}"
             )
         )
@@ -32,7 +32,7 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
         print_lines(Text(f"{old_name} and {new_name} differ only in line endings"))
     else:
         for line in difflib.unified_diff(old_lines, new_lines, old_name, new_name, lineterm=""):
-            print_lines(Text(printable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
+            print_lines(Text(escape_unprintable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
 
 
 def _split_text_lines(body: bytes) -> list[str] | None:

@@ -15,7 +15,7 @@ from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import unknown_name_message
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.event_kinds import EVENT_KINDS
 
 if TYPE_CHECKING:
@@ -138,6 +138,6 @@ def event_lines(event: "Event") -> list[Text]:
     entries = event.payload.get("entries")
     if not isinstance(entries, list):
         details = join_printable(f"{word} {value}" for word, value in event.payload.items())
-        return [Text.assemble(head, printable(event.kind), (f"  {details}", "dim"))]
+        return [Text.assemble(head, escape_unprintable(event.kind), (f"  {details}", "dim"))]
     paths = (entry.get("path", "?") if isinstance(entry, dict) else "?" for entry in entries)
-    return [Text.assemble(head, printable(str(path))) for path in paths]
+    return [Text.assemble(head, escape_unprintable(str(path))) for path in paths]

@@ -39,7 +39,7 @@ from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,7 +273,7 @@ async def _resolve_version_at(
         if is_same
         else f"as it was written {format_moment(found.written_at)}"
     )
-    print_lines(Text(f"{printable(path)} {what}", "dim"), err=True)
+    print_lines(Text(f"{escape_unprintable(path)} {what}", "dim"), err=True)
     return found.path or path, ReadSource(version=found.id)
 
 

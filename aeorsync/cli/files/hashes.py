@@ -11,7 +11,7 @@ from aeorsync.cli.node_call import CommandError, JsonOption
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import hasher
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 EPILOG: Final = """\
 Examples:
@@ -39,7 +39,7 @@ def hash_(
         print_json({"items": found})
         return
     for one in found:
-        print_lines(f"{one['blake3']}  {printable(one['file'])}")
+        print_lines(f"{one['blake3']}  {escape_unprintable(one['file'])}")
 
 
 def _hash_file_hex(file: Path) -> str:

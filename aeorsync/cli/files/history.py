@@ -32,7 +32,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -117,7 +117,7 @@ def history(
         as_json=caller.as_json,
     )
     if found.no_timeline_reason:
-        print_lines(Text(f"note: {printable(found.no_timeline_reason)}", "yellow"), err=True)
+        print_lines(Text(f"note: {escape_unprintable(found.no_timeline_reason)}", "yellow"), err=True)
 
 
 class _PathHistory(NamedTuple):
@@ -229,10 +229,10 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
     for one in reply.get("earlier_paths", ()):
-        yield Text(f"Moved from {printable(one['path'])} {format_moment(one['moved_at'])}")
+        yield Text(f"Moved from {escape_unprintable(one['path'])} {format_moment(one['moved_at'])}")
     if target := reply.get("moved_to"):
         command = shlex.join(["aeorsync", "history", target])
-        yield Text(f"It was moved. Its history continues: {printable(command)}")
+        yield Text(f"It was moved. Its history continues: {escape_unprintable(command)}")
     if versions and versions[0].kind == "directory":
         yield Text("To see what changed: aeorsync restore PATH --at yesterday --dry-run", "dim")
     elif len(versions) > 1:

@@ -36,7 +36,7 @@ from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.cli.files.listing_at_time import ListingAtTime
@@ -281,18 +281,18 @@ def stat(
         print_json(entry_json(entry))
         return
     fields = [
-        ("path", printable(entry.path)),
+        ("path", escape_unprintable(entry.path)),
         ("kind", entry.kind + (", executable" if entry.executable else "")),
-        ("target", printable(entry.target or "")),
-        ("mode", printable(entry.mode or "")),
+        ("target", escape_unprintable(entry.target or "")),
+        ("mode", escape_unprintable(entry.mode or "")),
         ("size", f"{format_size(entry.size)} ({entry.size:,})" if entry.kind == "file" else ""),
-        ("type", printable(entry.content_type or "")),
+        ("type", escape_unprintable(entry.content_type or "")),
         ("modified", format_time(entry.mtime)),
         ("stored", format_time(entry.updated_at)),
         ("created", format_time(entry.created_at)),
-        ("version", printable(entry.version or "")),
-        ("etag", printable(entry.etag or "")),
-        ("blake3", printable(entry.content_hash or "")),
+        ("version", escape_unprintable(entry.version or "")),
+        ("etag", escape_unprintable(entry.etag or "")),
+        ("blake3", escape_unprintable(entry.content_hash or "")),
         ("conflict", "has other versions: aeorsync conflicts show" if entry.conflict else ""),
     ]
     for word, value in fields:
@@ -379,7 +379,7 @@ def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
     if entry.is_folder:
         shown.append("/")
     if entry.target is not None:
-        shown.append(f" -> {printable(entry.target)}", "dim")
+        shown.append(f" -> {escape_unprintable(entry.target)}", "dim")
     if entry.conflict:
         shown.append("  in conflict", "yellow")
     if hasattr(entry, "flaw"):

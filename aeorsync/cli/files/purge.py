@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ def purge(
             print_lines(*_describe_consequences(where, found, old_versions=old_versions), err=True)
             print_lines(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
-    what += printable(where.path)
+    what += escape_unprintable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
         run_on_paths(
@@ -276,7 +276,7 @@ def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
         if names
         else ""
     )
-    return Text(f"{printable(str(found['path']))}: {what}{also}")
+    return Text(f"{escape_unprintable(str(found['path']))}: {what}{also}")
 
 
 def _describe_consequences(
@@ -347,10 +347,10 @@ def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
 
 def describe_pending_node(one: JsonResponse) -> str:
     """Return why a node has not removed everything yet."""
-    name = printable(str(one["name"] or one["node_id"]))
+    name = escape_unprintable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
         return f"{name} is too old to purge: upgrade it"
-    left = printable(str(one["left"] or "not started"))
+    left = escape_unprintable(str(one["left"] or "not started"))
     return (
         f"{name}: {left}"
         if one["is_linked"]
@@ -365,7 +365,7 @@ def _render_purge_result(where: ServerPath, reply: JsonResponse, subject: str) -
         yield Text(f"{subject} gone from all nodes")
         return
     if conflicts or reply["entries"] or _unfinished_nodes(reply):
-        yield Text(f"The purge of {printable(where.path)} is not complete.")
+        yield Text(f"The purge of {escape_unprintable(where.path)} is not complete.")
     else:
         yield Text(f"{subject} purged, and no node can serve or restore it.")
     if waiting:
@@ -387,7 +387,7 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [
-        (format_time(int(one["purged_at"])), printable(str(one["path"]))) for one in reply["items"]
+        (format_time(int(one["purged_at"])), escape_unprintable(str(one["path"]))) for one in reply["items"]
     ]
     head, *lines = aligned_lines(("PURGED", "PATH"), rows)
     drawn = [head]

@@ -18,7 +18,7 @@ from aeorsync.cli.output.text import (
     format_size,
     skipped_private_lines,
 )
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.cli.sync.restoring import LocalFolder
@@ -78,14 +78,14 @@ class RestoreFailures:
                 groups.setdefault(reason, []).append(path)
             for reason, paths in groups.items():
                 heading = (
-                    f"{format_count(len(paths), 'path')} {verb}{location}: {printable(reason)}"
+                    f"{format_count(len(paths), 'path')} {verb}{location}: {escape_unprintable(reason)}"
                 )
                 yield Text(heading, "yellow")
-                yield from (Text(f"    {printable(path)}") for path in paths)
+                yield from (Text(f"    {escape_unprintable(path)}") for path in paths)
         yield from skipped_private_lines(self.private)
         if self.private:
             yield Text("  Restore each private folder by its own path.")
-        yield from (Text(printable(line)) for line in self.advice)
+        yield from (Text(escape_unprintable(line)) for line in self.advice)
 
     def as_json(self) -> dict[str, object]:
         """Return the fields that ``--json`` prints about it."""
@@ -108,7 +108,7 @@ class RestoreFailures:
 
 def display_path(where: ServerPath) -> str:
     """Return a path as the user has named it: on this disk, or on the server."""
-    return printable(where.path if where.local is None else os.fspath(where.local))
+    return escape_unprintable(where.path if where.local is None else os.fspath(where.local))
 
 
 def _disk_advice(folder: "LocalFolder") -> list[str]:
@@ -131,7 +131,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
             _CHANGE_LABELS.get(one.change, one.change),
             "" if one.version is None else format_size(one.size),
             "" if one.written_at is None else format_moment(one.written_at),
-            printable(one.path),
+            escape_unprintable(one.path),
         )
         for one in plan.changes[:_MAX_CHANGES_SHOWN]
     ]

@@ -10,7 +10,7 @@ from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.output.text import print_json, print_lines, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.model import Found, Match, Snippet
@@ -103,10 +103,10 @@ def _highlight_snippet(snippet: "Snippet") -> Text:
     """Return a snippet with its matches in bold."""
     shown, at = Text(), 0
     for start, length in snippet.places:
-        shown.append(printable(snippet.text[at:start]), "dim")
-        shown.append(printable(snippet.text[start : start + length]), "bold")
+        shown.append(escape_unprintable(snippet.text[at:start]), "dim")
+        shown.append(escape_unprintable(snippet.text[start : start + length]), "bold")
         at = start + length
-    return shown.append(printable(snippet.text[at:]), "dim")
+    return shown.append(escape_unprintable(snippet.text[at:]), "dim")
 
 
 def _warn_if_incomplete(found: "Found") -> None:
@@ -122,5 +122,5 @@ def _warn_if_incomplete(found: "Found") -> None:
         part = f"{found.indexed:.0%} of the files are indexed; indexing is in progress"
         print_lines(Text(part, "yellow"), err=True)
     for node in found.unanswered:
-        who = printable(node.name or str(node.node_id))
-        print_lines(Text(f"{who} did not respond: {printable(node.reason)}", "yellow"), err=True)
+        who = escape_unprintable(node.name or str(node.node_id))
+        print_lines(Text(f"{who} did not respond: {escape_unprintable(node.reason)}", "yellow"), err=True)

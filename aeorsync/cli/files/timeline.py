@@ -11,7 +11,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import aligned_lines, author_name
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.runtime.clock import format_exact_time
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.wire.timeline import Timeline, TimelineEntry
@@ -37,7 +37,7 @@ def timeline_lines(
     """Yield a line for each entry, and the commands that undo damage or, if asked, any entry."""
     entries = timeline.entries
     if not entries:
-        yield Text(f"No changes to files in {printable(timeline.path)} are known for that time.")
+        yield Text(f"No changes to files in {escape_unprintable(timeline.path)} are known for that time.")
         return
     rows = [(format_moment(entry.began_at), _format_authors(entry), "") for entry in entries]
     heading, *starts = aligned_lines(_HEADINGS, rows)
@@ -47,7 +47,7 @@ def timeline_lines(
         yield start + first
         yield from (Text(" " * start.cell_len) + line for line in others)
         if entry.damage is not None:
-            reason = _DAMAGE_DESCRIPTIONS.get(entry.damage, printable(entry.damage))
+            reason = _DAMAGE_DESCRIPTIONS.get(entry.damage, escape_unprintable(entry.damage))
             yield Text(f"{_INDENT}Possible damage: {reason}.", "bold red")
             yield Text(f"{_INDENT}To return to just before it, undoing all later changes too:")
         if entry.restore_at is not None and (all_commands or entry.damage is not None):
@@ -92,7 +92,7 @@ def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) ->
     style = "red" if entry.damage else "green" if entry.restored else ""
     lines = [Text(line, style) for line in summary or [""]]
     if entry.examples:
-        name = printable(entry.examples[0].removeprefix(directory.rstrip("/") + "/"))
+        name = escape_unprintable(entry.examples[0].removeprefix(directory.rstrip("/") + "/"))
         end = f", {_ELLIPSIS})" if len(entry.examples) > 1 else ")"
         start = "  ("
         available = width - lines[-1].cell_len - len(start + end)

@@ -36,7 +36,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
@@ -74,7 +74,7 @@ class TransferReport:
         """Note that a folder's contents went to ``target``, not to the folder of that name in it."""
         target = target.rstrip("/")
         text = f"the contents of {own} went directly into {target or '/'}; {target}/{own} is unchanged"
-        self.notes.append(printable(text))
+        self.notes.append(escape_unprintable(text))
 
     def end(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:
         """Print the summary.
@@ -94,7 +94,7 @@ class TransferReport:
             print_lines(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
             for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
-                print_lines(Text(f"{printable(path)}: {printable(reason)}", "yellow"), err=True)
+                print_lines(Text(f"{escape_unprintable(path)}: {escape_unprintable(reason)}", "yellow"), err=True)
             text = f"{format_count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
 
@@ -131,7 +131,7 @@ class ProgressBar:
             self._progress.start()
             self._progress.advance(self._task, done - self._done.get(name, 0))
             self._done[name] = done
-            self._progress.update(self._task, description=printable(name)[-40:])
+            self._progress.update(self._task, description=escape_unprintable(name)[-40:])
 
         return update
 

@@ -31,7 +31,7 @@ from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime.clock import format_exact_time
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _HINT_PAUSE_MS: Final = 5_000
 """Replaces `MAX_GAP_MS` for a recommended command, which may undo everything that came later."""
@@ -98,7 +98,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         print_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
     if deleted:
-        rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]
+        rows = [(format_moment(one.deleted_at), escape_unprintable(one.path)) for one in deleted]
         print_lines(
             Text(
                 f"A restore of {display_path(where)} brings back {format_count(len(rows), 'path')}:"

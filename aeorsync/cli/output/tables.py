@@ -8,7 +8,7 @@ from rich.text import Text
 from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
@@ -23,9 +23,9 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
     remarks = []
     for peer in peers:
         state = "paused" if not peer.get("enabled", True) else str(peer["state"])
-        called = printable(peer_name(peer))
+        called = escape_unprintable(peer_name(peer))
         others = (peer.get("name"), peer["address"], peer["node_id"])
-        names = dict.fromkeys([called, *(printable(str(other)) for other in others if other)])
+        names = dict.fromkeys([called, *(escape_unprintable(str(other)) for other in others if other)])
         name = Text("\n".join(names))
         name.stylize("bold", 0, len(called))
         rows.add_row(
@@ -39,7 +39,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
             ),
             _format_clock_offset(peer),
         )
-        notes = map(printable, _peer_remarks(peer))
+        notes = map(escape_unprintable, _peer_remarks(peer))
         remarks += [Text(note if called in note else f"{called}: {note}") for note in notes]
     return Group(rows, *remarks)
 
@@ -62,11 +62,11 @@ def cycles_table(report: dict[str, Any], direction: str) -> Group:
             str(result.get("conflicts_detected", "-")),
         )
         if result.get("error"):
-            remarks.append(Text(printable(f"{result['node_id']}: {result['error']}")))
+            remarks.append(Text(escape_unprintable(f"{result['node_id']}: {result['error']}")))
     for skipped in report["skipped"]:
         rows.add_row(str(skipped["node_id"]), Text("skipped", "yellow"), "-", "-")
         text = f"{skipped['node_id']}: {skipped['state']}: {skipped['reason']}"
-        remarks.append(Text(printable(text)))
+        remarks.append(Text(escape_unprintable(text)))
     return Group(rows, *remarks)
 
 

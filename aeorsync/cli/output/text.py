@@ -14,7 +14,7 @@ from rich.filesize import decimal
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
 _NO_WRAP_COLUMNS: Final = frozenset(
@@ -42,7 +42,7 @@ def print_lines(*parts: RenderableType, err: bool = False) -> None:
 def author_name(username: str | None, label: str | None, key_id: str) -> str:
     """Format a version's author: the user, and the key's label if it has one."""
     who = username or f"key {key_id[:8]}"
-    return printable(f"{who} ({label})" if label and label != who else who)
+    return escape_unprintable(f"{who} ({label})" if label and label != who else who)
 
 
 def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON
@@ -52,7 +52,7 @@ def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON
 
 def styled_name(text: str, kind: str = "file", *, is_executable: bool = False) -> Text:
     """Return a name in the colour of its kind."""
-    shown = Text(printable(text), COLOURS.get(kind, ""))
+    shown = Text(escape_unprintable(text), COLOURS.get(kind, ""))
     if kind == "file" and is_executable:
         shown.stylize("green")
     return shown
@@ -109,11 +109,11 @@ def format_count(number: int, noun: str, plural: str | None = None) -> str:
 
 def join_printable(texts: Iterable[str]) -> str:
     """Return untrusted texts, escaped and joined on one line."""
-    return ", ".join(map(printable, texts))
+    return ", ".join(map(escape_unprintable, texts))
 
 
 def skipped_private_lines(roots: Iterable[str]) -> list[Text]:
     """Return a line for each private folder that a node has left out of a restore."""
     return [
-        Text(f"  {printable(root)} is private and was left unchanged", "yellow") for root in roots
+        Text(f"  {escape_unprintable(root)} is private and was left unchanged", "yellow") for root in roots
     ]

@@ -36,7 +36,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import bridge, private_marker, randomness
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _OUT_OF_REACH: Final = (
     "The nodes' databases keep the old names in their tombstones until those expire. "
@@ -109,14 +109,14 @@ def _record_of(
         if note.path == where.path and is_same_server(note):
             if record.is_running and not note.is_private:
                 text = f"a process is syncing {local}; nothing was changed. Stop it first"
-                raise CommandError(printable(text), Exit.DATA_LOCKED)
+                raise CommandError(escape_unprintable(text), Exit.DATA_LOCKED)
             if _is_another_folder(record, local):
                 text = f"{local} is not the folder that was synced; is its disk mounted?"
-                raise CommandError(printable(f"{text} Nothing was changed"), Exit.FOLDER_GONE)
+                raise CommandError(escape_unprintable(f"{text} Nothing was changed"), Exit.FOLDER_GONE)
             return record
     for _, note in own:
         text = f"{local} is synced with {note.url}{note.path}, not with {where.path}"
-        raise CommandError(printable(f"{text}; nothing was changed"), Exit.USAGE)
+        raise CommandError(escape_unprintable(f"{text}; nothing was changed"), Exit.USAGE)
     return registry.new_record(local, cluster or where.node.url, where.path)
 
 
@@ -152,7 +152,7 @@ def _confirm(
         " local folder, and private too. Other machines that sync it stop until they get"
         " --private; those that sync a folder above it delete their unchanged copies."
     )
-    confirm(printable(question), is_agreed=is_agreed)
+    confirm(escape_unprintable(question), is_agreed=is_agreed)
 
 
 def _switch_local(
@@ -245,10 +245,10 @@ def _report(
     else:
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
         say_wrapped(f"{root} is private now, with {format_count(files, 'file')}. {verdict}")
-        print_lines(*(Text(printable(f"  {line}"), "yellow") for line in remaining))
+        print_lines(*(Text(escape_unprintable(f"  {line}"), "yellow") for line in remaining))
         command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
         text = f"{_OUT_OF_REACH} To sync it, here and on other machines:"
-        say_wrapped(text, printable(shlex.join(command)))
+        say_wrapped(text, escape_unprintable(shlex.join(command)))
     if remaining:
         text = f"{root} is private, but plaintext remains on a node"
-        raise CommandError(printable(text), Exit.PROBLEMS, is_reported=as_json)
+        raise CommandError(escape_unprintable(text), Exit.PROBLEMS, is_reported=as_json)

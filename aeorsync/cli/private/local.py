@@ -14,7 +14,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.runtime import private_marker
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 
 def private_folder_test() -> Callable[[Path], bool]:
@@ -57,4 +57,4 @@ def require_not_private(path: Path, reason: str) -> None:
     else:
         advice = "To upload it unencrypted, copy it out of that folder first"
     text = f"{path} {what}, and {reason}. Nothing was sent. {advice}"
-    raise StartupError(printable(text), Exit.USAGE)
+    raise StartupError(escape_unprintable(text), Exit.USAGE)

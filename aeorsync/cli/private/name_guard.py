@@ -8,7 +8,7 @@ from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError, StartupError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 
 def require_no_private_names(text: str, may_send: Callable[[str], bool]) -> None:
@@ -42,4 +42,4 @@ def require_no_private_names(text: str, may_send: Callable[[str], bool]) -> None
         f"{text} is inside the private folder {private}, and this command takes a path on the"
         f" node. Nothing was sent. {advice}"
     )
-    raise StartupError(printable(message), Exit.USAGE)
+    raise StartupError(escape_unprintable(message), Exit.USAGE)

@@ -25,7 +25,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.limits import MAX_PAGE
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ async def route(
     folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
     if not await roots.is_marker(root):
         for remark in await folder.store.server.collect_warnings(repair=True):
-            print_lines(Text(f"note: {printable(remark)}", "yellow"), err=True)
+            print_lines(Text(f"note: {escape_unprintable(remark)}", "yellow"), err=True)
     return folder
 
 

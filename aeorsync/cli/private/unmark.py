@@ -15,12 +15,12 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 
 def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     """Make a local directory an ordinary one; nothing changes on a node."""
-    name = printable(str(folder))
+    name = escape_unprintable(str(folder))
     if not folder.is_dir():
         raise CommandError(f"{name} is not a folder on this machine", Exit.NOT_FOUND)
     private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"))
@@ -59,4 +59,4 @@ def _require_not_synced(folder: Path) -> None:
                 f"{folder} is synced with the private folder {note.url}{note.path}. Nothing was"
                 f" changed. End that sync first: {forget}"
             )
-            raise CommandError(printable(text), Exit.USAGE)
+            raise CommandError(escape_unprintable(text), Exit.USAGE)

@@ -33,7 +33,7 @@ from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 T = TypeVar("T")
 
@@ -46,7 +46,7 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         print_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
-    rows = [(printable(name) or Text("(not made with this key)", "yellow"),) for name in names]
+    rows = [(escape_unprintable(name) or Text("(not made with this key)", "yellow"),) for name in names]
     print_lines(*aligned_lines(("NAME",), rows))
 
 
@@ -60,7 +60,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         print_json({"path": where.path, "encrypted": hidden})
     else:
-        print_lines(Text(printable(hidden)))
+        print_lines(Text(escape_unprintable(hidden)))
 
 
 def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
@@ -89,7 +89,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
     say_wrapped("They also need an API key. To create one for just this folder:")
     lines = [shlex.join(["aeorsync", "keys", "create", name])]
     lines += [f"    --rule {shlex.quote(rule)}" for rule in rules]
-    print_lines(Text(""), *(Text(f"    {printable(line)} \\", "cyan") for line in lines))
+    print_lines(Text(""), *(Text(f"    {escape_unprintable(line)} \\", "cyan") for line in lines))
     print_lines(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
 
 
@@ -106,7 +106,7 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
         await vault.remove_slots(store.node, await chosen(store))
 
     _run_on_store(where, chosen)
-    confirm(printable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
+    confirm(escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
     _run_on_store(where, take_back)
     if as_json:
         print_json({"path": where.path, "removed": name})
@@ -159,7 +159,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         where.node, lambda client: renewal.unlock_for_renewal(client, root, old)
     )
     confirm(
-        f"Upload all of {printable(root)} again with a new key? All passphrases become "
+        f"Upload all of {escape_unprintable(root)} again with a new key? All passphrases become "
         "invalid, and every machine that syncs it must be set up again.",
         is_agreed=is_agreed,
     )
@@ -190,12 +190,12 @@ def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
         f"{format_size(done.size)}. Your new passphrase opens it, and so do the following, which are "
         "shown only once:"
     )
-    rows = [(generated, printable(name)) for name, generated in done.passphrases.items()]
+    rows = [(generated, escape_unprintable(name)) for name, generated in done.passphrases.items()]
     print_lines(Text(""), *aligned_lines(("PASSPHRASE", "NAME"), rows), Text(""))
     say_wrapped("Machines that sync it stop with exit code 33, and keep their files. On each:")
     url = shlex.quote(f"{where.node.url}{where.path}")
     for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
-        print_lines(Text(f"    aeorsync {printable(line)}", "cyan"))
+        print_lines(Text(f"    aeorsync {escape_unprintable(line)}", "cyan"))
     say_wrapped(
         "Version history was not re-encrypted. The old key still opens the versions in the "
         "trash and in snapshots. Policies and rules for paths in the folder must be set "
@@ -206,7 +206,7 @@ def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
 def say_wrapped(text: str, command: str | None = None) -> None:
     """Print a paragraph that fits the terminal, and below it a command to copy."""
     width = min(shutil.get_terminal_size().columns, 80) - 1
-    lines = textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
+    lines = textwrap.wrap(escape_unprintable(text), width, break_long_words=False, break_on_hyphens=False)
     print_lines(*map(Text, lines))
     if command is not None:
         print_lines(Text(f"    {command}", "cyan"))

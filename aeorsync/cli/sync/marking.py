@@ -10,7 +10,7 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime import private_marker
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 
 def mark_private(local: Path, registry: FolderRegistry) -> list[str]:
@@ -22,7 +22,7 @@ def mark_private(local: Path, registry: FolderRegistry) -> list[str]:
             f"{local} is not writable, so it has no private marker. Other users' syncs and copies"
             " of it are not protected from unencrypted uploads"
         )
-    return [printable(warning) for warning in warnings]
+    return [escape_unprintable(warning) for warning in warnings]
 
 
 def _earlier_uploads(local: Path, registry: FolderRegistry) -> Iterator[str]:

@@ -31,7 +31,7 @@ from aeorsync.errors import ConflictError, OtherFolderError, StartupError
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key, write_key
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import bridge, randomness
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _ASKING: Final = threading.Lock()
 """Serializes the passphrase prompts of several folders."""
@@ -103,7 +103,7 @@ async def _key(
 
 def show_recovery(root: str, recovery: str, *, state: str) -> None:
     """Print the recovery passphrase of a new private folder; ``state`` follows its name."""
-    texts = _MADE.format(root=printable(root), state=state).split("\n")
+    texts = _MADE.format(root=escape_unprintable(root), state=state).split("\n")
     paragraphs = (textwrap.fill(text, 79) for text in texts)
     print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
 

@@ -20,7 +20,7 @@ from aeorsync.folder.ledger import private_key
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import private_marker
-from aeorsync.runtime.redact import printable
+from aeorsync.runtime.redact import escape_unprintable
 
 _OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
@@ -33,7 +33,7 @@ class PrivateFolderError(OtherFolderError):
         what = "is a private folder" if is_itself else f"is inside the private folder {private}"
         unmark = shlex.join(["aeorsync", "private", "unmark", str(folder)])
         super().__init__(
-            printable(
+            escape_unprintable(
                 f"{folder} {what}, and this sync is not encrypted. Nothing was sent. Check the"
                 f" path on the node, or add --private. To allow unencrypted uploads: {unmark}"
             )
