@@ -49,7 +49,7 @@ def redact(text: str) -> str:
     """Return ``text`` on one line, masked, escaped and at most ``TEXT_MAX`` characters long."""
     if len(text) > TEXT_MAX:
         text = f"{text[:TEXT_MAX]}..."
-    return escape_unprintable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_masked, _SECRET.sub(_masked, text))))
+    return escape_unprintable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_mask_match, _SECRET.sub(_mask_match, text))))
 
 
 def format_tree_key(key: bytes) -> str:
@@ -57,7 +57,7 @@ def format_tree_key(key: bytes) -> str:
     return redact("/" + key[:_KEY_MAX].decode("utf-8", "replace").replace("\0", "/"))
 
 
-def _masked(found: re.Match[str]) -> str:
+def _mask_match(found: re.Match[str]) -> str:
     # A function is used because `sub` would parse a template with a group again on each call.
     return f"{found[1]}{MASK}"
 
