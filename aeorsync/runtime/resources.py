@@ -51,7 +51,7 @@ def reduce_gc_frequency() -> None:
     gc.set_threshold(*THRESHOLDS)
 
 
-def keep_spare() -> bool:
+def retain_freed_memory() -> bool:
     """Make the allocator retain some freed memory for later allocations.
 
     Otherwise each buffer of one or two MiB comes from the kernel, which has to find and clear its

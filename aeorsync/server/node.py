@@ -49,7 +49,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.resources import (
-    keep_spare,
+    retain_freed_memory,
     raise_limit,
     reduce_gc_frequency,
     release_memory,
@@ -111,7 +111,7 @@ def run(
     DataFolder(settings.data).check()
     raise_limit(resource.RLIMIT_NOFILE)  # each connection and pack needs an open file
     share_arenas()
-    keep_spare()
+    retain_freed_memory()
     try:
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(listener) for listener in listen(settings)]
