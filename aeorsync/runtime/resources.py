@@ -31,7 +31,7 @@ youngest generation, then the number of collections of each generation before th
 collected. An object takes a few hundred bytes, so at most a few MiB of garbage accumulate."""
 
 
-def share_arenas() -> bool:
+def limit_malloc_arenas() -> bool:
     """Let the threads of this process share their heaps; call this before the first one starts.
 
     Returns whether the C library supports it.

@@ -53,7 +53,7 @@ from aeorsync.runtime.resources import (
     raise_limit,
     reduce_gc_frequency,
     release_memory,
-    share_arenas,
+    limit_malloc_arenas,
 )
 from aeorsync.server.addresses import (
     advertised_url,
@@ -110,7 +110,7 @@ def run(
     """
     DataFolder(settings.data).check()
     raise_limit(resource.RLIMIT_NOFILE)  # each connection and pack needs an open file
-    share_arenas()
+    limit_malloc_arenas()
     retain_freed_memory()
     try:
         with contextlib.ExitStack() as stack:

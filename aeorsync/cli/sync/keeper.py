@@ -62,7 +62,7 @@ from aeorsync.folder.model.events import Event
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
-from aeorsync.runtime.resources import retain_freed_memory, reduce_gc_frequency, share_arenas
+from aeorsync.runtime.resources import retain_freed_memory, reduce_gc_frequency, limit_malloc_arenas
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
@@ -111,7 +111,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     if not sync_options.dry_run:
         PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
     with screen:
-        share_arenas()
+        limit_malloc_arenas()
         retain_freed_memory()
         reduce_gc_frequency()
         return uvloop.run(_run(keepers, sync_options))
