@@ -25,7 +25,7 @@ MMAP_THRESHOLD: Final = 8 << 20
 TRIM_THRESHOLD: Final = 32 << 20
 """Free bytes that each heap may keep instead of returning them to the system."""
 
-THRESHOLDS: Final = (20_000, 20, 50)
+GC_THRESHOLDS: Final = (20_000, 20, 50)
 """Arguments of `gc.set_threshold`: the net number of new objects that triggers a collection of the
 youngest generation, then the number of collections of each generation before the next older one is
 collected. An object takes a few hundred bytes, so at most a few MiB of garbage accumulate."""
@@ -48,7 +48,7 @@ def reduce_gc_frequency() -> None:
     10 to 20 % of all CPU time. Imported modules are never garbage.
     """
     gc.freeze()
-    gc.set_threshold(*THRESHOLDS)
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def retain_freed_memory() -> bool:
