@@ -50,7 +50,7 @@ from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.suggestions import closest_name, unknown_name_message
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S, MAX_BANDWIDTH
 
@@ -162,7 +162,7 @@ class Settings(msgspec.Struct, frozen=True):
     # Fingerprint of the CA of the cluster to join, or None if unknown.
     fingerprint: str | None = None
     # The shared database and bucket, or None to store data in the data folder.
-    shared: SharedPlace | None = None
+    shared: SharedStoreLocation | None = None
 
     @property
     def has_tls(self) -> bool:
@@ -379,7 +379,7 @@ def _with_stored_login(settings: Settings, environment: Mapping[str, str]) -> Se
     )
 
 
-def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
+def with_s3_environment(place: SharedStoreLocation, environment: Mapping[str, str]) -> SharedStoreLocation:
     """Add the S3 credentials, region and addressing style from the environment.
 
     Raises `StartupError` if no credentials are configured.
@@ -400,7 +400,7 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
     return place
 
 
-def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
+def parse_shared(given: Mapping[str, RawValue]) -> SharedStoreLocation | None:
     """Return the shared store's location, or None if the data folder is used."""
     match given["store"].text:
         case "embedded":
@@ -414,7 +414,7 @@ def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
             raise given["store"].error("is not a store: use embedded or shared")
 
 
-def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
+def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedStoreLocation:
     postgres, s3, credentials = given["postgres"], given["s3"], given["s3_credentials"].text
     if not (postgres.text and s3.text):
         raise config_error("--store shared needs --postgres and --s3")
@@ -431,7 +431,7 @@ def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
     if parts.scheme != "https" and not is_loopback(parts.hostname or ""):
         raise s3.error("is not encrypted: use https")
     is_machine = credentials == "machine"
-    return SharedPlace(
+    return SharedStoreLocation(
         postgres=postgres.text,
         endpoint=f"{parts.scheme}://{parts.netloc}",
         bucket=bucket,

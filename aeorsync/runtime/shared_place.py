@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 
 
-class SharedPlace(msgspec.Struct, frozen=True):
+class SharedStoreLocation(msgspec.Struct, frozen=True):
     """The database and bucket in which several processes store one node's data."""
 
     postgres: str  # database connection string, without a password

@@ -35,7 +35,7 @@ from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import establish_join_trust
 from aeorsync.server.open_shared import open_shared
@@ -121,7 +121,7 @@ async def open_data(
 
 
 def _open_shared(
-    settings: Settings, folder: DataFolder, location: SharedPlace
+    settings: Settings, folder: DataFolder, location: SharedStoreLocation
 ) -> tuple[Repository, IdentityKeys | None]:
     """Open the data that several processes share, and the identity file of this machine."""
     repository = open_shared(settings, folder, location)

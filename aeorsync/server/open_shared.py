@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.repository import Repository
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 
-def open_shared(settings: Settings, folder: DataFolder, location: SharedPlace) -> Repository:
+def open_shared(settings: Settings, folder: DataFolder, location: SharedStoreLocation) -> Repository:
     """Open or create the repository in the database and the bucket. Blocking.
 
     The data folder holds only files that are private to this process.
@@ -39,7 +39,7 @@ def open_shared(settings: Settings, folder: DataFolder, location: SharedPlace) -
         raise
 
 
-def open_shared_store(location: SharedPlace, folder: Path | None = None) -> "SharedStore":
+def open_shared_store(location: SharedStoreLocation, folder: Path | None = None) -> "SharedStore":
     """Open or create the store in the database and the bucket. Blocking.
 
     ``folder`` is the data folder of this process, or None if it needs none.

@@ -15,7 +15,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.random_ids import first_head, new_node_id
@@ -109,7 +109,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     print_lines(Text("The tables and the bucket are no longer used. You can remove them."))
 
 
-def _require_shared_storage(settings: Settings) -> tuple[SharedPlace, Path]:
+def _require_shared_storage(settings: Settings) -> tuple[SharedStoreLocation, Path]:
     if settings.shared is None or settings.identity_file is None:
         raise StartupError("--postgres, --s3 and --auth file://PATH are needed", Exit.CONFIG)
     return settings.shared, settings.identity_file
@@ -186,9 +186,9 @@ def _describe_folder(folder: DataFolder) -> str:
     return f"{folder.path.absolute()} on {socket.gethostname()}"
 
 
-def _describe_shared_storage(storage: SharedPlace) -> str:
+def _describe_shared_storage(storage: SharedStoreLocation) -> str:
     return f"PostgreSQL ({storage.postgres}) and {_bucket_url(storage)}"
 
 
-def _bucket_url(storage: SharedPlace) -> str:
+def _bucket_url(storage: SharedStoreLocation) -> str:
     return "/".join(filter(None, (storage.endpoint, storage.bucket, storage.prefix)))

@@ -14,7 +14,7 @@ from psycopg.pq import Conninfo, version
 
 from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.data_folder import CONFIG, DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, is_store_used, new_node_id
 from aeorsync.storage.shared.bucket import SILENCE_S, is_local
@@ -39,7 +39,7 @@ class _Keys(msgspec.Struct, frozen=True):
     secret_access_key: str
 
 
-def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
+def open_store(place: SharedStoreLocation, folder: Path | None) -> SharedStore:
     """Open a store, creating it if it does not exist.
 
     ``folder`` is locked against other processes. Pass None if this process needs no folder. Raises
@@ -93,7 +93,7 @@ def _with_tls_verification(conninfo: str) -> str:
     return make_conninfo(conninfo, **own)
 
 
-def connect(place: SharedPlace) -> S3Store:
+def connect(place: SharedStoreLocation) -> S3Store:
     """Return a client for the bucket, without sending any request.
 
     Raises `StartupError` if the credentials file cannot be read.

@@ -12,7 +12,7 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.shared import claim, opening
@@ -95,7 +95,7 @@ def test_incompletely_moved_node_does_not_claim_the_bucket(place: Place) -> None
 def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
     database_id(store := place.open())
     store.begin_run()
-    where = SharedPlace(place.conninfo, NOBODY, "bucket")
+    where = SharedStoreLocation(place.conninfo, NOBODY, "bucket")
     with patch.object(opening, "connect", side_effect=[Bucket(), place.bucket]):
         with pytest.raises(StartupError, match="not the one that the node has"):
             opening.open_store(where, None)

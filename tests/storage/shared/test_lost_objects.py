@@ -10,7 +10,7 @@ import pytest
 from aeorsync.core.chunks import manifest
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository
@@ -33,7 +33,7 @@ class World:
     def start(self) -> Repository:
         """Start another process."""
         endpoint, _, name = self.bucket.url.rpartition("/")
-        where = SharedPlace(self.place.conninfo, endpoint, name, keys=("id", "secret"))
+        where = SharedStoreLocation(self.place.conninfo, endpoint, name, keys=("id", "secret"))
         return self.place.enter_context(
             closing(Repository(open_store(where, None), SystemClock()))
         )

@@ -10,7 +10,7 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.config.settings import with_s3_environment
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.shared import database, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import translate_database_error
@@ -32,7 +32,7 @@ def test_virtual_hosted_style_bucket_is_supported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
-    place = SharedPlace("", "http://store.test", "pictures", "folder")
+    place = SharedStoreLocation("", "http://store.test", "pictures", "folder")
     with S3Server(tmp_path / "s3") as server:
         # The server acts as its own proxy, so the made-up host name needs no DNS lookup.
         monkeypatch.setenv("http_proxy", server.url.removesuffix("/bucket"))
@@ -97,7 +97,7 @@ def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server)
         late = postgres.folder / "late"  # the folder of its socket appears a moment later
         starting = threading.Timer(0.5, late.symlink_to, [postgres.folder])
         starting.start()
-        open_store(SharedPlace(f"{conninfo} host={late}", "", "bucket"), None).close()
+        open_store(SharedStoreLocation(f"{conninfo} host={late}", "", "bucket"), None).close()
         starting.join()
 
 
@@ -105,7 +105,7 @@ def test_missing_database_raises_a_retryable_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(database, "PATIENCE_S", 0)
-    place = SharedPlace(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
+    place = SharedStoreLocation(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
     with pytest.raises(UnavailableError, match="the database does not answer") as failed:
         open_store(place, None)
     assert "\\n" not in failed.value.message

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import FullError, UnavailableError
-from aeorsync.runtime.shared_place import SharedPlace
+from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import connect
 from tests.support.buckets import S3Server
@@ -24,7 +24,7 @@ BODY = os.urandom(1 << 20)
 
 def calls(url: str) -> Bucket:
     endpoint, _, name = url.rpartition("/")
-    return Bucket(connect(SharedPlace("", endpoint, name, keys=("id", "secret"))))
+    return Bucket(connect(SharedStoreLocation("", endpoint, name, keys=("id", "secret"))))
 
 
 @contextmanager
