@@ -98,5 +98,5 @@ class SocketWriterProvider(Protocol):
         """
 
 
-EXTENSION: Final = "aeorsync.outlets"
+ASGI_EXTENSION: Final = "aeorsync.outlets"
 """Name of the ASGI extension in which the server offers `SocketWriterProvider`."""

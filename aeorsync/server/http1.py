@@ -347,7 +347,7 @@ class BoundedProtocol(HttpToolsProtocol):
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on
             sender.delay_continue()
             scope["extensions"] = {
-                socket_writer.EXTENSION: sender.socket_writer,
+                socket_writer.ASGI_EXTENSION: sender.socket_writer,
                 long_body.ASGI_EXTENSION: self._bind_memory_budget,
             }
             try:

@@ -34,7 +34,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.versions import Content
 from aeorsync.runtime import bridge
-from aeorsync.runtime.socket_writer import EXTENSION, ByteSink, SocketWriterProvider
+from aeorsync.runtime.socket_writer import ASGI_EXTENSION, ByteSink, SocketWriterProvider
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
 
@@ -177,7 +177,7 @@ class FileResponse(Response):
         # After a disconnect, `send` drops the bytes without an error, so we listen for that.
         disconnect = asyncio.create_task(_wait_for_disconnect(receive))
         try:
-            socket_writers = scope.get("extensions", {}).get(EXTENSION, _no_socket_writer)
+            socket_writers = scope.get("extensions", {}).get(ASGI_EXTENSION, _no_socket_writer)
             await self._send_all(self._node, self._pieces, disconnect, send, socket_writers)
         finally:
             disconnect.cancel()
