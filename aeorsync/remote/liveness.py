@@ -75,7 +75,7 @@ class _ExchangeLiveness:
         self.moved_at = -inf
         self.taken = sockets.flow(line.wire).acked_bytes
 
-    def update(self, now: float) -> sockets.Flow:
+    def update(self, now: float) -> sockets.DeliveryStatus:
         """Record whether any data moved since the last check."""
         flow = sockets.flow(self.line.wire)
         if self.line.last_received_at > self.since:

@@ -23,7 +23,7 @@ _REPEATS: Final = 3
 _INFO: Final = struct.Struct("@2xB21xI28xI60xQ16xI")
 
 
-class Flow(NamedTuple):
+class DeliveryStatus(NamedTuple):
     """How much of the data sent on a connection has arrived."""
 
     acked_bytes: int = 0  # bytes that the other machine has acknowledged since the connection began
@@ -49,13 +49,13 @@ def enable_keepalive(sock: socket.socket) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def flow(sock: socket.socket) -> Flow:
-    """Return how much of the sent data has arrived; `Flow()` if the system does not know."""
+def flow(sock: socket.socket) -> DeliveryStatus:
+    """Return how much of the sent data has arrived; `DeliveryStatus()` if the system does not know."""
     if not hasattr(socket, "TCP_INFO"):
-        return Flow()
+        return DeliveryStatus()
     try:
         info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
         retransmits, unacked, silent_ms, acked_bytes, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
-        return Flow()
-    return Flow(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _REPEATS, silent_ms / 1000, unsent)
+        return DeliveryStatus()
+    return DeliveryStatus(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _REPEATS, silent_ms / 1000, unsent)
