@@ -73,11 +73,11 @@ class _ExchangeLiveness:
         self.since = now
         # When data last moved. Beginning a request proves nothing about the network.
         self.moved_at = -inf
-        self.taken = sockets.flow(line.wire).acked_bytes
+        self.taken = sockets.delivery_status(line.wire).acked_bytes
 
     def update(self, now: float) -> sockets.DeliveryStatus:
         """Record whether any data moved since the last check."""
-        flow = sockets.flow(self.line.wire)
+        flow = sockets.delivery_status(self.line.wire)
         if self.line.last_received_at > self.since:
             self.since = self.moved_at = self.line.last_received_at
             heartbeat_s = _heartbeat_interval(self.line)

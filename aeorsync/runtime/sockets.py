@@ -2,7 +2,7 @@
 
 A connection may be dead although neither side closed it: the machine changed networks, a router
 dropped the connection, or a cable was unplugged. A program that only waits for data never notices.
-`enable_keepalive` makes the kernel probe idle connections, and `flow` reports delivery progress.
+`enable_keepalive` makes the kernel probe idle connections, and `delivery_status` reports delivery progress.
 
 ``TCP_USER_TIMEOUT`` is not set. A server with a slow disk may stop accepting data for a while, and
 that must not abort an upload.
@@ -49,7 +49,7 @@ def enable_keepalive(sock: socket.socket) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def flow(sock: socket.socket) -> DeliveryStatus:
+def delivery_status(sock: socket.socket) -> DeliveryStatus:
     """Return how much of the sent data has arrived; `DeliveryStatus()` if the system does not know."""
     if not hasattr(socket, "TCP_INFO"):
         return DeliveryStatus()

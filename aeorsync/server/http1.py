@@ -417,7 +417,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self.transport.get_extra_info("socket"),
             self.transport.get_write_buffer_size(),
         )
-        flow = sockets.DeliveryStatus() if sock is None else sockets.flow(sock)
+        flow = sockets.DeliveryStatus() if sock is None else sockets.delivery_status(sock)
         return flow.acked_bytes or -held, bool(held or flow.unsent or flow.is_sending)
 
     def _cancel_send_timer(self) -> None:
