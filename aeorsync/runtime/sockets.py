@@ -17,7 +17,7 @@ KEEP_IDLE_S: Final = 4
 KEEP_EVERY_S: Final = 1
 KEEP_COUNT: Final = 4
 """Unanswered probes, one every `KEEP_EVERY_S`, after which the kernel closes a connection."""
-_REPEATS: Final = 3
+_STALLED_RETRANSMITS: Final = 3
 # struct tcp_info: icsk_retransmits, tcpi_unacked, tcpi_last_ack_recv, tcpi_bytes_acked,
 # tcpi_notsent_bytes
 _INFO: Final = struct.Struct("@2xB21xI28xI60xQ16xI")
@@ -58,4 +58,4 @@ def delivery_status(sock: socket.socket) -> DeliveryStatus:
         retransmits, unacked, silent_ms, acked_bytes, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
         return DeliveryStatus()
-    return DeliveryStatus(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _REPEATS, silent_ms / 1000, unsent)
+    return DeliveryStatus(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _STALLED_RETRANSMITS, silent_ms / 1000, unsent)
