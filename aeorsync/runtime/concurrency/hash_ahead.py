@@ -17,7 +17,7 @@ memory meanwhile. Additional files are hashed in the calling thread."""
 _background_slots = threading.BoundedSemaphore(MAX_BACKGROUND_FILES)
 
 
-class HasherAhead:
+class BackgroundHasher:
     """A context manager that hashes one file.
 
     Use it from one thread at a time, which may be a pool thread.

@@ -20,7 +20,7 @@ from aeorsync.core.chunks.manifest import (
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.concurrency.hash_ahead import HasherAhead
+from aeorsync.runtime.concurrency.hash_ahead import BackgroundHasher
 from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
@@ -253,7 +253,7 @@ class FileReader:
         Chunks are not checked against their ids. The content hash covers every byte, so if it
         matches, all chunks are intact.
         """
-        with HasherAhead() as whole:
+        with BackgroundHasher() as whole:
             try:
                 for batch in self._batches(content, 0, content.size, _HASH_BATCH):
                     names = list(dict.fromkeys(name for _, name, _ in batch))

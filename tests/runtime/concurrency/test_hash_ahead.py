@@ -13,7 +13,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.concurrency.hash_ahead import (
     MAX_BACKGROUND_FILES,
     MIN_BACKGROUND_BYTES,
-    HasherAhead,
+    BackgroundHasher,
 )
 
 SIZES = [
@@ -52,7 +52,7 @@ class Busy(Counting):
 def hashes(sizes: list[int]) -> tuple[bytes, bytes]:
     """Return the background hash and the expected hash."""
     plain = hasher()
-    with HasherAhead() as ahead:
+    with BackgroundHasher() as ahead:
         for number, size in enumerate(sizes):
             pieces = [bytes([number + 1]) * (size // 3), bytes([number + 2]) * (size - size // 3)]
             ahead.update(pieces)
@@ -90,7 +90,7 @@ def test_background_hashing_has_a_concurrency_limit() -> None:
     with threads.use_worker_pool(crew):
         with ExitStack() as turns:
             for _ in range(MAX_BACKGROUND_FILES):
-                turns.enter_context(HasherAhead())
+                turns.enter_context(BackgroundHasher())
             ahead, plain = hashes([2 * MIN_BACKGROUND_BYTES])
             assert ahead == plain
             assert crew.asked == 0
