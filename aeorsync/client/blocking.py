@@ -27,7 +27,7 @@ from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Entry
-from aeorsync.runtime.concurrency.loop_thread import Calls, Portal
+from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
 from aeorsync.wire.limits import MIB
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ def _wrap_coroutine(
         progress: Any = kwargs.get("progress")
         if progress is None:
             return portal.run(bound_method(*args, **kwargs))
-        calls: Calls = SimpleQueue()
+        calls: CallbackQueue = SimpleQueue()
 
         def queue_progress(*values: object) -> None:
             calls.put(partial(progress, *values))

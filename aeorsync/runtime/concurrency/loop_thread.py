@@ -17,7 +17,7 @@ from queue import SimpleQueue
 from typing import Any, Final, Generic, TypeVar
 
 T = TypeVar("T")
-Calls = SimpleQueue[Callable[[], object] | None]
+CallbackQueue = SimpleQueue[Callable[[], object] | None]
 """Functions that a coroutine asks the waiting thread to call; None ends the queue."""
 
 _inherited_objects: Final[list[object]] = []
@@ -43,7 +43,7 @@ class Portal:
         """Prevent this portal and the objects that use it from being finalized in this process."""
         _inherited_objects.extend((self, *others))
 
-    def run(self, work: Coroutine[Any, Any, T], calls: Calls | None = None) -> T:
+    def run(self, work: Coroutine[Any, Any, T], calls: CallbackQueue | None = None) -> T:
         """Run a coroutine and return its result.
 
         If the caller is interrupted while waiting (Ctrl-C), the coroutine is cancelled, and the

@@ -6,12 +6,12 @@ from queue import SimpleQueue
 
 import pytest
 
-from aeorsync.runtime.concurrency.loop_thread import Calls, Portal
+from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
 
 
 def test_closing_the_portal_cancels_a_running_call() -> None:
     portal = Portal()
-    calls: Calls = SimpleQueue()
+    calls: CallbackQueue = SimpleQueue()
     calls.put(portal.close)
     with pytest.raises(CancelledError):
         portal.run(asyncio.sleep(60), calls)
