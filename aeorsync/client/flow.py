@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 T = TypeVar("T")
 
@@ -66,7 +66,7 @@ class BatchedIterator(AsyncGenerator[T, None]):
             return
         self._is_closed, self._items = True, iter(())
         if self._pending is not None:
-            await end([self._pending])
+            await cancel_and_wait([self._pending])
         await self._batches.aclose()
 
     def __del__(self) -> None:

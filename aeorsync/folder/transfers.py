@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.errors import AeorError
 from aeorsync.folder.model.local import path_and_ancestors
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.limits import KIB, MIB
 
 MAX_CONCURRENT_PIECES: Final = 3
@@ -190,7 +190,7 @@ class TransferQueue(Generic[T]):
         """Stop all transfers."""
         slots, self._slots = [*self._slots.values(), *self._cancelled], {}
         try:
-            await end(self._tasks)
+            await cancel_and_wait(self._tasks)
         finally:
             for slot in slots:
                 with suppress(AeorError):

@@ -36,7 +36,7 @@ from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 _POLL_S: Final = 0.5
 
@@ -277,4 +277,4 @@ async def run_until_first_done(*work: Coroutine[Any, Any, None]) -> None:
         for task in done:
             task.result()
     finally:
-        await end(tasks)
+        await cancel_and_wait(tasks)

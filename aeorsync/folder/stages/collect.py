@@ -29,7 +29,7 @@ from aeorsync.folder.plan import (
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime import bridge
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 
 class LocalScan(msgspec.Struct, frozen=True):
@@ -145,7 +145,7 @@ class ChangeCollector:
                 scanned = await bridge.run(self.scan)
             return scanned, await reading
         finally:
-            await end([reading])
+            await cancel_and_wait([reading])
 
     def _load_rules_and_conflicts(self) -> None:
         """Load the conflicts and ignore rules, and reset the cursor if the patterns changed.

@@ -74,7 +74,7 @@ from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chun
 from aeorsync.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.blobs import (
     CommitReply,
 )
@@ -166,7 +166,7 @@ class _Push:
             )
             raise
         finally:
-            await end(ahead)
+            await cancel_and_wait(ahead)
             await self._wait_until_recorded()
             if self._denied:
                 await bridge.run(self._undo_local_deletions, self._denied)

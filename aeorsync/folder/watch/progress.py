@@ -22,7 +22,7 @@ from aeorsync.folder.model.events import (
     Waiting,
 )
 from aeorsync.folder.transfers import Transfer, TransferManager
-from aeorsync.runtime.concurrency.task_group import end
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 REPORT_INTERVAL_S: Final = 0.25
 _MIN_REPORTED_PASS_S: Final = 0.5
@@ -83,7 +83,7 @@ class ProgressMeter:
         try:
             yield self.on_event
         finally:
-            await end([task])
+            await cancel_and_wait([task])
 
     async def _report_periodically(self) -> None:
         while True:

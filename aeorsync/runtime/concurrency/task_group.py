@@ -23,7 +23,7 @@ async def task_group(*work: Coroutine[Any, Any, None]) -> None:
         # One failure is enough: the others are consequences of it, or will recur.
         failure = next((f for task in tasks if task.done() and (f := task.exception())), None)
     finally:
-        await end(tasks)
+        await cancel_and_wait(tasks)
     if failure is not None:
         raise failure
 
@@ -48,12 +48,12 @@ async def prefetch(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
                 yield made[0]
                 made = await coming
             finally:
-                await end([coming])
+                await cancel_and_wait([coming])
     finally:
         await items.aclose()
 
 
-async def end(tasks: Collection[asyncio.Task[Any]]) -> None:
+async def cancel_and_wait(tasks: Collection[asyncio.Task[Any]]) -> None:
     """Cancel the tasks that still run, and wait until all have ended."""
     for task in tasks:
         task.cancel()
