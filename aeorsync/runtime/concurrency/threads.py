@@ -63,7 +63,7 @@ class WorkerPool(Protocol):
         """
 
 
-class _Thread:
+class _QueueThread:
     """A thread that serves one queue; ``serve`` itself waits for items, so `call` does nothing."""
 
     def __init__(self, name: str, serve: Callable[[], bool]) -> None:
@@ -183,7 +183,7 @@ class Threads:
     ) -> QueueWorker:
         """See `WorkerPool`."""
         del is_waited_for
-        return _Thread(name, serve)
+        return _QueueThread(name, serve)
 
 
 _workers: WorkerPool = Threads()
