@@ -85,7 +85,7 @@ class _QueueThread:
             pass
 
 
-class Workers:
+class ElasticThreadPool:
     """A thread-safe pool that starts its threads on demand."""
 
     def __init__(self, name: str) -> None:
@@ -171,8 +171,8 @@ class Threads:
     """Real threads; see `WorkerPool`."""
 
     @cached_property
-    def _pool(self) -> Workers:
-        return Workers("aeorsync")
+    def _pool(self) -> ElasticThreadPool:
+        return ElasticThreadPool("aeorsync")
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
         """See `WorkerPool`."""
@@ -215,7 +215,7 @@ def use_worker_pool(other: WorkerPool) -> Iterator[None]:
 
 
 class _ThreadState(threading.local):
-    pool: Workers | None = None
+    pool: ElasticThreadPool | None = None
 
 
 _thread_state: Final = _ThreadState()

@@ -9,13 +9,13 @@ from unittest.mock import Mock, patch
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.threads import MAX_WORKING, Workers, waiting
+from aeorsync.runtime.concurrency.threads import MAX_WORKING, ElasticThreadPool, waiting
 from tests.support.nodes import wait_until
 
 
 @pytest.fixture
-def pool() -> Workers:
-    return Workers("test")
+def pool() -> ElasticThreadPool:
+    return ElasticThreadPool("test")
 
 
 def ask(answer: threading.Event) -> None:
@@ -23,7 +23,7 @@ def ask(answer: threading.Event) -> None:
         answer.wait(20)
 
 
-def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: Workers) -> None:
+def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: ElasticThreadPool) -> None:
     answer = threading.Event()
     asking = [pool.submit(lambda: ask(answer)) for _ in range(3 * MAX_WORKING)]
     assert pool.submit(lambda: "a login").result(10) == "a login"
@@ -36,7 +36,7 @@ def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: Workers) ->
     assert pool.submit(lambda: 1).result(10) == 1
 
 
-def test_replacement_threads_are_limited(pool: Workers, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replacement_threads_are_limited(pool: ElasticThreadPool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threads, "_MAX_THREADS", 20)
     answer = threading.Event()
     asking = [pool.submit(lambda: ask(answer)) for _ in range(50)]
@@ -46,7 +46,7 @@ def test_replacement_threads_are_limited(pool: Workers, monkeypatch: pytest.Monk
     assert not wait(asking, 10).not_done
 
 
-def test_pool_survives_failing_and_cancelled_calls(pool: Workers) -> None:
+def test_pool_survives_failing_and_cancelled_calls(pool: ElasticThreadPool) -> None:
     with pytest.raises(ZeroDivisionError):
         pool.submit(lambda: 1 / 0).result(10)
     goes_on = threading.Event()
@@ -59,7 +59,7 @@ def test_pool_survives_failing_and_cancelled_calls(pool: Workers) -> None:
 
 
 def test_calls_are_queued_or_rejected_when_no_thread_can_be_started(
-    pool: Workers,
+    pool: ElasticThreadPool,
 ) -> None:
     refusing = patch.object(threading.Thread, "start", side_effect=RuntimeError("no thread"))
     made, goes_on = Mock(), threading.Event()
