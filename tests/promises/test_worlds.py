@@ -13,7 +13,7 @@ from tests.tools.worlds.truth import Truth
 from tests.tools.worlds.worlds import Plan, draw, judge
 
 
-class AtOnce(threads.Threads):
+class AtOnce(threads.ThreadWorkerPool):
     """Runs each blocking call inline. `./scripts/try-worlds` uses real threads."""
 
     submit = InlineCrew.submit

@@ -167,7 +167,7 @@ class ElasticThreadPool:
             self._pause.wait(_POLL_INTERVAL_S)
 
 
-class Threads:
+class ThreadWorkerPool:
     """Real threads; see `WorkerPool`."""
 
     @cached_property
@@ -186,13 +186,13 @@ class Threads:
         return _QueueThread(name, serve)
 
 
-_workers: WorkerPool = Threads()
+_workers: WorkerPool = ThreadWorkerPool()
 
 
 def _reset_after_fork() -> None:
     """Replace the pool in a forked process: the threads exist only in the parent."""
     global _workers  # noqa: PLW0603
-    _workers = Threads()
+    _workers = ThreadWorkerPool()
 
 
 os.register_at_fork(after_in_child=_reset_after_fork)

@@ -27,7 +27,7 @@ SIZES = [
 ]
 
 
-class Counting(threads.Threads):
+class Counting(threads.ThreadWorkerPool):
     """A worker pool that counts submitted calls."""
 
     def __init__(self) -> None:

@@ -107,7 +107,7 @@ def test_bucket_rejection_outage_and_missing_pack_are_distinguished(
         assert not packs.has(1)
 
 
-class Busy(threads.Threads):
+class Busy(threads.ThreadWorkerPool):
     """A worker pool that never starts its jobs."""
 
     def submit(self, call: Callable[[], Any]) -> "Future[Any]":
