@@ -5,7 +5,7 @@
 
 The pool limits the number of working threads, not counting threads that wait for a remote server.
 Disk waits are short, but a remote server may block threads for a long time and stall all other
-work. A thread that calls a remote server therefore declares it (`waiting`), and another thread
+work. A thread that calls a remote server therefore declares it (`waiting_for_remote`), and another thread
 replaces it meanwhile. When the thread resumes, the pool has a surplus thread, which exits after
 its current call.
 
@@ -222,7 +222,7 @@ _thread_state: Final = _ThreadState()
 
 
 @contextmanager
-def waiting() -> Iterator[None]:
+def waiting_for_remote() -> Iterator[None]:
     """Mark this thread as waiting for a remote server, which may take a long time."""
     pool = _thread_state.pool
     if pool is None:

@@ -29,7 +29,7 @@ from obstore.store import ObjectStore, S3Store
 
 from aeorsync.errors import FullError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.concurrency.threads import waiting
+from aeorsync.runtime.concurrency.threads import waiting_for_remote
 from aeorsync.runtime.redact import redact
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class Bucket:
 
     @contextmanager
     def _request_slot(self) -> Iterator[None]:
-        with waiting():
+        with waiting_for_remote():
             if not self._places.acquire(timeout=_PATIENCE_S):
                 away = UnavailableError(
                     "too many requests are waiting for the bucket; nothing was changed"

@@ -29,7 +29,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.threads import waiting
+from aeorsync.runtime.concurrency.threads import waiting_for_remote
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, runs
@@ -300,7 +300,7 @@ class PackPresenceCache:
             if now < self._rests_until:
                 break
             asked = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
-            with waiting():
+            with waiting_for_remote():
                 wait(asked.values(), _PATIENCE_S)
             told = {number: one.result() for number, one in asked.items() if one.done()}
             gone.update(number for number, is_there in told.items() if is_there is False)

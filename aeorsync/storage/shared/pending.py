@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.concurrency.threads import waiting
+from aeorsync.runtime.concurrency.threads import waiting_for_remote
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.store.base import StoredChunk
@@ -74,7 +74,7 @@ class PendingChunks:
         """
         owned = [StoredChunk(c.id, c.codec, c.size, bytes(c.data)) for c in chunks]
         if uploads and len(self._moving) >= _AT_ONCE:
-            with waiting(), self._changed:
+            with waiting_for_remote(), self._changed:
                 self._changed.wait_for(lambda: len(self._moving) < _AT_ONCE)
         with self._changed:
             if uploads and self._size > _MOST:
@@ -108,7 +108,7 @@ class PendingChunks:
             number = 0 if self._size <= SMALL else self._start_upload_batch()
         if number:
             self._upload(number)
-        with waiting(), self._changed:
+        with waiting_for_remote(), self._changed:
             self._changed.wait_for(lambda: others.isdisjoint(self._moving))
         synced = self.select_index_batch(names)
         size = sum(len(chunk.data) for chunk in synced.small.values())

@@ -9,7 +9,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.threads import MAX_WORKING, ElasticThreadPool, waiting
+from aeorsync.runtime.concurrency.threads import MAX_WORKING, ElasticThreadPool, waiting_for_remote
 from tests.support.nodes import wait_until
 
 
@@ -19,7 +19,7 @@ def pool() -> ElasticThreadPool:
 
 
 def ask(answer: threading.Event) -> None:
-    with waiting():
+    with waiting_for_remote():
         answer.wait(20)
 
 
