@@ -1,6 +1,6 @@
 """Limits the transfer rate of a peer connection with a token bucket.
 
-`Bucket` computes delays without any I/O. `Throttle` sleeps for those delays.
+`TokenBucket` computes delays without any I/O. `Throttle` sleeps for those delays.
 
 Bytes are charged after they are transferred. A block is charged in full even if it exceeds the
 bucket's capacity. The bucket then goes into debt, and the next block waits until the debt is
@@ -23,7 +23,7 @@ class Throttle:
 
     def __init__(self, rate: int = 0) -> None:
         """Allow ``rate`` bytes per second. 0 means unlimited."""
-        self._bucket = Bucket(rate, 0.0)
+        self._bucket = TokenBucket(rate, 0.0)
 
     def change(self, rate: int) -> None:
         """Use another rate from now on, also for tasks that are waiting already."""
@@ -50,7 +50,7 @@ BURST_S = 0.25
 """The bucket's capacity, in seconds of transfer at the configured rate."""
 
 
-class Bucket:
+class TokenBucket:
     """A token bucket that computes the delays needed to enforce a rate.
 
     ``rate`` is the maximum average amount per second, or 0 for unlimited. ``now`` is in seconds

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.runtime.concurrency.throttle import BURST_S, Bucket, Throttle
+from aeorsync.runtime.concurrency.throttle import BURST_S, TokenBucket, Throttle
 
 
 async def test_concurrent_tasks_share_one_rate_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -61,7 +61,7 @@ AMOUNTS = st.lists(st.tuples(st.integers(0, 1_000_000), st.floats(0, 2)), max_si
 def test_transfer_never_exceeds_the_rate_plus_one_burst(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
-    bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
+    bucket, now, passed = TokenBucket(rate, 0.0), 0.0, 0
     for amount, idle in pieces:
         now += idle
         bucket.consume(amount, now)
@@ -74,7 +74,7 @@ def test_transfer_never_exceeds_the_rate_plus_one_burst(
 def test_continuous_sender_achieves_the_full_rate(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
-    bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
+    bucket, now, passed = TokenBucket(rate, 0.0), 0.0, 0
     for amount, _ in pieces:
         bucket.consume(amount, now)
         passed += amount
@@ -84,7 +84,7 @@ def test_continuous_sender_achieves_the_full_rate(
 
 @given(RATES, st.integers(0, 10**9), st.floats(0, 10))
 def test_concurrent_senders_share_one_bucket(rate: int, amount: int, later: float) -> None:
-    one, two = Bucket(rate, 0.0), Bucket(rate, 0.0)
+    one, two = TokenBucket(rate, 0.0), TokenBucket(rate, 0.0)
     one.consume(2 * amount, later)
     two.consume(amount, later)
     two.consume(amount, later)
@@ -92,7 +92,7 @@ def test_concurrent_senders_share_one_bucket(rate: int, amount: int, later: floa
 
 
 def test_rate_change_applies_immediately_and_keeps_the_debt() -> None:
-    bucket = Bucket(100, 0.0)
+    bucket = TokenBucket(100, 0.0)
     bucket.consume(1025, 0.0)
     assert bucket.wait_s(0.0) == 10
     bucket.change(1000, 5.0)
@@ -106,7 +106,7 @@ def test_rate_change_applies_immediately_and_keeps_the_debt() -> None:
 
 
 def test_clock_going_backwards_adds_no_tokens() -> None:
-    bucket = Bucket(100, 10.0)
+    bucket = TokenBucket(100, 10.0)
     bucket.consume(125, 10.0)
     assert bucket.wait_s(5.0) == 1
     assert bucket.wait_s(10.0) == 1
