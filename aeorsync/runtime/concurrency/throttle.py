@@ -10,7 +10,7 @@ transferred is at most one full bucket plus the rate times the elapsed seconds.
 
 import asyncio
 
-_SLICE_S = 1.0
+_MAX_SLEEP_S = 1.0
 """Longest sleep before the wait is computed again, because the rate may have been changed."""
 
 
@@ -36,7 +36,7 @@ class Throttle:
         """
         self._bucket.consume(size, _now())
         while (wait := self._bucket.wait_s(_now())) > 0:
-            sleep_s = min(wait, _SLICE_S)
+            sleep_s = min(wait, _MAX_SLEEP_S)
             if timer is not None and (when := timer.when()) is not None:
                 timer.reschedule(when + sleep_s)
             await asyncio.sleep(sleep_s)
