@@ -244,7 +244,7 @@ class SafeRoot:
     def _path_resolves_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""
         # This runs for each installed file, so let the kernel resolve the path if it can.
-        quick = beneath.open_folder(self._handle, path)
+        quick = beneath.open_subdirectory(self._handle, path)
         try:
             handle = self.open_descriptor(path) if quick is None else FileDescriptor(quick)
         except OSError:

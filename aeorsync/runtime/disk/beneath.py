@@ -15,7 +15,7 @@ _HOW_SIZE: Final = ctypes.c_size_t(len(_HOW))
 _syscall: Final = ctypes.CDLL(None).syscall if sys.platform == "linux" else None
 
 
-def open_folder(top: int, path: str) -> int | None:
+def open_subdirectory(top: int, path: str) -> int | None:
     """Open a directory without crossing symlinks or mount points. The caller closes it.
 
     None does not imply that the path is invalid: the system call may be unavailable or forbidden.

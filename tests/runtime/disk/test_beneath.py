@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.disk.beneath import open_folder
+from aeorsync.runtime.disk.beneath import open_subdirectory
 
 
 @pytest.fixture
@@ -21,7 +21,7 @@ def top(tmp_path: Path) -> Iterator[int]:
 
 @pytest.mark.parametrize("path", ["", "a", "a/b"])
 def test_a_path_of_folders_is_opened(tmp_path: Path, top: int, path: str) -> None:
-    handle = open_folder(top, path)
+    handle = open_subdirectory(top, path)
     if handle is None:
         pytest.skip("this system has no openat2")
     found = os.fstat(handle)
@@ -31,4 +31,4 @@ def test_a_path_of_folders_is_opened(tmp_path: Path, top: int, path: str) -> Non
 
 @pytest.mark.parametrize("path", ["link", "link/b", "file", "none", "..", "/", "a\0/none"])
 def test_other_paths_are_not_opened(top: int, path: str) -> None:
-    assert open_folder(top, path) is None
+    assert open_subdirectory(top, path) is None
