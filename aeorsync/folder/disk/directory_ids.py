@@ -21,7 +21,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
-from aeorsync.runtime.disk.birth import birth_ns
+from aeorsync.runtime.disk.birth import birth_time_ns
 
 UNKNOWN: Final = 0
 _DIRECTORY_ID_BITS: Final = 47
@@ -97,7 +97,7 @@ def _hash_directory_identity(root: SafeRoot, top: int, path: str) -> int:
     except OSError:
         return 0
     # Non-Linux file systems may renumber their inodes at each mount.
-    identity = found.st_ino if root.preserves_names else None, birth_ns(top, path)
+    identity = found.st_ino if root.preserves_names else None, birth_time_ns(top, path)
     if not stat.S_ISDIR(found.st_mode) or identity == (None, None):
         return 0
     return int.from_bytes(content_hash(repr(identity).encode())[:8])

@@ -50,7 +50,7 @@ from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import beneath, durable, mounts
-from aeorsync.runtime.disk.birth import birth_ns
+from aeorsync.runtime.disk.birth import birth_time_ns
 
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
@@ -289,7 +289,7 @@ class SafeRoot:
 
     def is_replaced(self, path: str, was: local.Fingerprint, now: local.Fingerprint) -> bool:
         """Whether another file has taken the place of one, even under its inode number."""
-        return now.inode != was.inode or (birth_ns(self._handle, path) or 0) > was.ctime_ns
+        return now.inode != was.inode or (birth_time_ns(self._handle, path) or 0) > was.ctime_ns
 
     def _stat(self, path: str) -> os.stat_result | None:
         with suppress(OSError):

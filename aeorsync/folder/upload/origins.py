@@ -24,7 +24,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.runtime.disk.birth import birth_ns
+from aeorsync.runtime.disk.birth import birth_time_ns
 from aeorsync.wire.blobs import CommitOrigin
 
 _MAX_DUPLICATES: Final = 100
@@ -148,7 +148,7 @@ def _is_same_file(top: int, upload: Upload, before: Fingerprint) -> bool:
     """Whether an upload with the inode of a synced file is that file, perhaps edited."""
     if _is_unchanged(upload.fingerprint, before):
         return True
-    born = birth_ns(top, upload.path)
+    born = birth_time_ns(top, upload.path)
     return upload.fingerprint.kind is before.kind and born is not None and born <= before.ctime_ns
 
 

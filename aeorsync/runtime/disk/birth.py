@@ -19,7 +19,7 @@ _FIELDS: Final = struct.Struct("=I76xqI")
 _statx: Callable[..., int] | None = getattr(ctypes.CDLL(None), "statx", None)
 
 
-def birth_ns(folder: int, path: str) -> int | None:
+def birth_time_ns(folder: int, path: str) -> int | None:
     """Return the birth time of a path in an open folder; None if the system does not know it."""
     found = ctypes.create_string_buffer(_SIZE)
     if _statx is None or _statx(folder, os.fsencode(path), _NO_FOLLOW, _BTIME, found):
