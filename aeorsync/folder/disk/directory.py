@@ -195,7 +195,7 @@ class StagedFile(msgspec.Struct):
 
     def sync(self) -> None:
         """Make the contents durable, with times and mode: the next scan compares these, too."""
-        durable.sync_whole(self.handle)
+        durable.sync_file_and_metadata(self.handle)
 
     def close(self) -> None:
         """Close the file, and delete it unless it was installed."""
@@ -446,7 +446,7 @@ class Directory:
                 os.fchmod(handle, bits)
             os.utime(handle, ns=(mtime_ns, mtime_ns))
             if should_fsync:
-                durable.sync_whole(handle)
+                durable.sync_file_and_metadata(handle)
             after = Fingerprint.from_stat(os.fstat(handle))
         if after is None or after.size != expected.size:
             self._raise_changed(name)

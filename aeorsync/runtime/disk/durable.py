@@ -35,7 +35,7 @@ def sync_file(descriptor: int) -> None:
     os.fdatasync(descriptor)
 
 
-def sync_whole(descriptor: int) -> None:
+def sync_file_and_metadata(descriptor: int) -> None:
     """Make an open file durable with its times and its mode, though not its name."""
     os.fsync(descriptor)
 
