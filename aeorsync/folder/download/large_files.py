@@ -93,7 +93,7 @@ class _PartialFile:
             self.file.write(plain)
             self.chunks.append((name, len(plain)))
         # Start writeback now, so that the final sync only waits for the last piece.
-        durable.start_writing(self.file.handle, before, self.file.size - before)
+        durable.start_writeback(self.file.handle, before, self.file.size - before)
 
 
 class _ChunkedDownload:

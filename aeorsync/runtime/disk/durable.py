@@ -40,7 +40,7 @@ def sync_file_and_metadata(descriptor: int) -> None:
     os.fsync(descriptor)
 
 
-def start_writing(descriptor: int, start: int, size: int) -> None:
+def start_writeback(descriptor: int, start: int, size: int) -> None:
     """Ask the kernel to start writing a range of an open file, without any guarantee.
 
     The disk then writes while more data arrives, so `sync_file` has less to wait for. This call

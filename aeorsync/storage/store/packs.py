@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.core.storage_ownership import StorageOwnership
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.disk.durable import start_writing, sync_file, sync_folder
+from aeorsync.runtime.disk.durable import start_writeback, sync_file, sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.batches import by_size
@@ -159,7 +159,7 @@ class Packs:
                 self._begun = at
         if is_due:
             # Otherwise a large upload would stay in memory until one long fsync at its end.
-            start_writing(handle.descriptor, begun, at - begun)
+            start_writeback(handle.descriptor, begun, at - begun)
         return locations
 
     def sync(self) -> None:

@@ -85,11 +85,11 @@ def test_start_writing_changes_no_content_and_never_fails(tmp_path: Path) -> Non
     path.write_bytes(b"x" * 100_000)
     descriptor = os.open(path, os.O_RDWR)
     try:
-        durable.start_writing(descriptor, 0, 100_000)
-        durable.start_writing(descriptor, 50_000, 1 << 30)
+        durable.start_writeback(descriptor, 0, 100_000)
+        durable.start_writeback(descriptor, 50_000, 1 << 30)
     finally:
         os.close(descriptor)
-    durable.start_writing(descriptor, 0, 10)
+    durable.start_writeback(descriptor, 0, 10)
     assert path.read_bytes() == b"x" * 100_000
 
 

@@ -35,7 +35,7 @@ def by_id(*chunks: StoredChunk) -> dict[bytes, StoredChunk]:
 
 @patch.multiple(packs, WRITE_BEHIND=10_000, SEAL_SIZE=60_000)
 def test_long_upload_starts_writeback_before_it_ends(made: Packs) -> None:
-    with patch.object(packs, "start_writing") as start:
+    with patch.object(packs, "start_writeback") as start:
         places = [made.append([one])[0] for one in some(40)]
         made.sync()
     asked = [call.args[1:] for call in start.call_args_list]
