@@ -23,7 +23,7 @@ from aeorsync.core.thinning import KEEP_VERSIONS_S
 from aeorsync.errors import AeorError, BadRequestError, NotYetError, StartupError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.disk.durable import sync_folder, sync_handle, write_once
+from aeorsync.runtime.disk.durable import sync_folder, sync_open_folder, write_once
 from aeorsync.runtime.disk.rename import rename_new
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
@@ -328,7 +328,7 @@ def write_identity(path: Path, identity: Identity) -> Identity:
         folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
             rename_new(folder, staged.name, folder, path.name)
-            sync_handle(folder)
+            sync_open_folder(folder)
         except FileExistsError:
             staged.unlink()
         finally:

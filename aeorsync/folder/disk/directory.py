@@ -454,7 +454,7 @@ class Directory:
 
     def sync(self) -> None:
         """Make the names in this folder durable."""
-        durable.sync_handle(self.handle)
+        durable.sync_open_folder(self.handle)
 
     def restore_name(self, temp_name: str, name: str) -> str:
         """Restore an entry's name, or use a similar one if it is taken. Return the name."""

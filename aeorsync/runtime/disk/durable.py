@@ -60,7 +60,7 @@ def sync_folder(path: Path) -> None:
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        sync_handle(descriptor)
+        sync_open_folder(descriptor)
     finally:
         os.close(descriptor)
 
@@ -77,7 +77,7 @@ def make_folders(path: Path, mode: int = 0o777) -> None:
     sync_folder(path.parent)
 
 
-def sync_handle(folder: int) -> None:
+def sync_open_folder(folder: int) -> None:
     """Make the names in a folder that is held open durable, as `sync_folder` does."""
     try:
         os.fsync(folder)

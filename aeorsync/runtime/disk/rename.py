@@ -6,7 +6,7 @@
     exchange        swaps two names atomically, so no file is ever without a name
 
 Names are single components in open folders. A rename is visible immediately, and durable after
-`durable.sync_handle` of the folders.
+`durable.sync_open_folder` of the folders.
 
 Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_new` creates a
 hard link and removes the old name, which is equally safe for files, and `exchange` raises
