@@ -239,7 +239,7 @@ class SafeRoot:
     def sync(self) -> None:
         """Make everything durable that was done on the folder's disk; see `has_reliable_sync`."""
         with translate_disk_errors(""):
-            durable.sync_system(self._handle)
+            durable.sync_file_system(self._handle)
 
     def _path_resolves_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""

@@ -86,7 +86,7 @@ def sync_open_folder(folder: int) -> None:
             raise
 
 
-def sync_system(descriptor: int) -> None:
+def sync_file_system(descriptor: int) -> None:
     """Make all changes durable on the file system that holds an open file or folder.
 
     For many small files this is much faster than calling `sync_file` on each. It guarantees
@@ -101,7 +101,7 @@ def sync_system(descriptor: int) -> None:
 
 @cache
 def syncfs_reports_errors() -> bool:
-    """Whether `sync_system` raises an error when the disk failed to write some data.
+    """Whether `sync_file_system` raises an error when the disk failed to write some data.
 
     It does so on Linux since 5.8. On other systems only syncing each file reports the error.
     """

@@ -57,7 +57,7 @@ def everything(folder: Path) -> None:
     os.fchmod(file_handle, 0o640)
     os.utime(file_handle, ns=(5, 6))
     durable.sync_file(file_handle)
-    durable.sync_system(file_handle)
+    durable.sync_file_system(file_handle)
     os.close(os.open("f", os.O_RDWR | os.O_TRUNC, dir_fd=handle))
     os.chmod(folder / "a/hard", 0o600)  # noqa: PTH101 - the call itself is what is tried
     os.unlink("hard", dir_fd=handle)
