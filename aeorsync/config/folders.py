@@ -215,7 +215,7 @@ def _write_table(file: Path, number: int, words: Mapping[str, str]) -> None:
     try:
         durable.make_folders(file.parent, mode=0o700)
         mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
-        durable.write_once(file, text.encode(), mode=mode)
+        durable.write_atomically(file, text.encode(), mode=mode)
     except OSError as error:
         text = f"{file}: cannot be written: {error.strerror}; nothing was changed"
         raise StartupError(text, Exit.FAILED) from error

@@ -105,7 +105,7 @@ class Profiles:
         try:
             for folder in (file.parent.parent, file.parent):
                 durable.make_folders(folder, mode=0o700)
-            durable.write_once(file, certificate.encode(), mode=0o600)
+            durable.write_atomically(file, certificate.encode(), mode=0o600)
         except OSError as error:
             raise _write_error(file, error) from error
         return file
@@ -159,7 +159,7 @@ class Profiles:
         )
         try:
             durable.make_folders(self.file.parent, mode=0o700)
-            durable.write_once(self.file.resolve(), body.encode() + b"\n", mode=0o600)
+            durable.write_atomically(self.file.resolve(), body.encode() + b"\n", mode=0o600)
         except OSError as error:
             raise _write_error(self.file, error) from error
         return self.file

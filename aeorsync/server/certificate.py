@@ -18,7 +18,7 @@ from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority, Node
 from aeorsync.errors import StartupError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.disk.durable import write_once
+from aeorsync.runtime.disk.durable import write_atomically
 from aeorsync.runtime.log import get_logger
 
 RENEWAL_CHECK_INTERVAL_S: Final = 60.0
@@ -87,7 +87,7 @@ class OwnCertificate:
         else:
             return current
         try:
-            write_once(self._file, certificate.pem, mode=0o600)
+            write_atomically(self._file, certificate.pem, mode=0o600)
         except OSError as error:
             text = f"the certificate cannot be written to {self._file}: {error.strerror}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error

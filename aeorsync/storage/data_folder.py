@@ -23,7 +23,7 @@ from aeorsync.core.thinning import KEEP_VERSIONS_S
 from aeorsync.errors import AeorError, BadRequestError, NotYetError, StartupError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.disk.durable import sync_folder, sync_open_folder, write_once
+from aeorsync.runtime.disk.durable import sync_folder, sync_open_folder, write_atomically
 from aeorsync.runtime.disk.rename import rename_new
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
@@ -106,7 +106,7 @@ class DataFolder:
     def save_unshown_key(self, key: str) -> None:
         """Save a new root key until it is displayed, in case startup fails before then."""
         try:
-            write_once(self.path / _UNSHOWN_KEY_FILE, f"{key}\n".encode(), mode=0o600)
+            write_atomically(self.path / _UNSHOWN_KEY_FILE, f"{key}\n".encode(), mode=0o600)
         except OSError as error:
             text = f"{self.path / _UNSHOWN_KEY_FILE} cannot be written: {error.strerror}"
             raise _unusable_data_error(text) from error
@@ -209,7 +209,7 @@ class DataFolder:
 
         ``place`` is a human-readable description of the new location.
         """
-        write_once(self.path / _MOVED, place.encode())
+        write_atomically(self.path / _MOVED, place.encode())
         (self.path / _DATABASE).rename(self.path / f"{_DATABASE}.moved")
         sync_folder(self.path)
 
@@ -254,11 +254,11 @@ class DataFolder:
 
     def save_signing_key(self, key: SigningKey) -> None:
         """Replace the signing key; durable on return."""
-        write_once(self.path / "signing.key", key.to_file().encode(), mode=0o600)
+        write_atomically(self.path / "signing.key", key.to_file().encode(), mode=0o600)
 
     def save_granted_join(self, join: GrantedJoin) -> None:
         """Save a granted join until it is finished; durable on return."""
-        write_once(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
+        write_atomically(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
 
     def read_granted_join(self) -> GrantedJoin | None:
         """Return the granted join that is not finished yet, or None."""
@@ -311,7 +311,7 @@ def missing_identity_error(path: Path) -> NotYetError:
 def replace_identity(path: Path, identity: Identity) -> None:
     """Overwrite an identity file. Durable on return."""
     try:
-        write_once(path, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
+        write_atomically(path, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
     except OSError as error:
         raise StartupError(f"{path} cannot be written: {error.strerror}", CONFIG) from error
 
@@ -324,7 +324,7 @@ def write_identity(path: Path, identity: Identity) -> Identity:
     """
     staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.new")
     try:
-        write_once(staged, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
+        write_atomically(staged, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
         folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
             rename_new(folder, staged.name, folder, path.name)

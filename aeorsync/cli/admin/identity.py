@@ -68,7 +68,7 @@ def export_key(
     The node may be running. Anyone who has the key can read and write everything in the cluster.
     """
     # Imported here: help and refusals need not wait for it.
-    from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
+    from aeorsync.runtime.disk.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
 
     folder = DataFolder(data)
@@ -93,7 +93,7 @@ def export_key(
     if target.exists():
         raise StartupError(f"{target} exists; choose a new name", Exit.USAGE)
     try:
-        write_once(target, key.to_text().encode() + b"\n", mode=0o600)
+        write_atomically(target, key.to_text().encode() + b"\n", mode=0o600)
     except OSError as error:
         text = f"{target} cannot be written: {error.strerror}"
         raise StartupError(text, Exit.FAILED) from error
@@ -228,7 +228,7 @@ def emergency_reset(
     """
     # Imported here: help and refusals need not wait for it.
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
-    from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
+    from aeorsync.runtime.disk.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
     from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
@@ -249,4 +249,4 @@ def emergency_reset(
     )
     print_response({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
     if folder.root_key.exists():
-        write_once(folder.root_key, f"{text}\n".encode())
+        write_atomically(folder.root_key, f"{text}\n".encode())

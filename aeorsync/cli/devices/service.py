@@ -231,7 +231,7 @@ def _warn_of_edited_file(file: Path, command: str) -> None:
 def _write_keeping_mode(file: Path, data: bytes) -> None:
     mode = file.stat().st_mode & 0o777 if file.exists() else 0o644
     durable.make_folders(file.parent, mode=0o700)
-    durable.write_once(file.resolve(), data, mode=mode)
+    durable.write_atomically(file.resolve(), data, mode=mode)
 
 
 def _normalize_command(command: str) -> str:

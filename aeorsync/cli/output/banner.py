@@ -31,7 +31,7 @@ from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.config.settings import Exit, is_loopback, is_stdout_journal
 from aeorsync.errors import StartupError
-from aeorsync.runtime.disk.durable import write_once
+from aeorsync.runtime.disk.durable import write_atomically
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.node import ReadyInfo
 from aeorsync.storage.data_folder import DataFolder
@@ -106,7 +106,7 @@ def _save_root_key(ready: ReadyInfo) -> Path:
     """Write a new root key into the data folder, where only its owner can read it."""
     path = DataFolder(ready.data).root_key
     try:
-        write_once(path, f"{ready.root_key}\n".encode())
+        write_atomically(path, f"{ready.root_key}\n".encode())
     except OSError as error:
         raise StartupError(
             f"the root key cannot be written to {path}: {error.strerror}. The key is not lost:"

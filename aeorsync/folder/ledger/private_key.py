@@ -48,7 +48,7 @@ def read_key(record: Path) -> PrivateKey | None:
 
 def write_key(record: Path, key: PrivateKey) -> None:
     """Store a key durably, readable only by this user."""
-    durable.write_once(record / FILE, msgspec.json.encode(key), mode=0o600)
+    durable.write_atomically(record / FILE, msgspec.json.encode(key), mode=0o600)
 
 
 def compute_state_code(key: PrivateKey, ledger: Path) -> str:

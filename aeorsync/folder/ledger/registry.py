@@ -196,7 +196,7 @@ class FolderRecord:
     def write(self, status: StatusRecord) -> None:
         """Replace the stored status. On a full disk, its lists are cut to fit the old file."""
         try:
-            durable.write_once(self.folder / _STATUS_FILE, msgspec.json.encode(status))
+            durable.write_atomically(self.folder / _STATUS_FILE, msgspec.json.encode(status))
         except OSError as error:
             if error.errno not in _DISK_FULL_ERRNOS or not self._overwrite(status):
                 raise

@@ -120,7 +120,7 @@ def append(descriptor: int, data: bytes | bytearray | memoryview) -> None:
         rest = rest[os.write(descriptor, rest) :]
 
 
-def write_once(path: Path, data: bytes, mode: int = 0o600) -> None:
+def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     """Create or replace the file ``path`` with ``data``; durable.
 
     A reader finds the old file or the new one, never a part of it, even after a crash. A crash may

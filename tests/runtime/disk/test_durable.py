@@ -18,7 +18,7 @@ def test_write_once_replaces_the_file_and_sets_its_mode_regardless_of_umask(
     path.write_bytes(b"old")
     old = os.umask(umask)
     try:
-        durable.write_once(path, b"secret", **given)
+        durable.write_atomically(path, b"secret", **given)
     finally:
         os.umask(old)
     assert path.read_bytes() == b"secret"
@@ -31,7 +31,7 @@ def test_a_link_is_replaced_and_not_followed(tmp_path: Path) -> None:
     target.write_bytes(b"mine")
     link = tmp_path / "link"
     link.symlink_to(target)
-    durable.write_once(link, b"new")
+    durable.write_atomically(link, b"new")
     assert not link.is_symlink()
     assert target.read_bytes() == b"mine"
 
@@ -41,10 +41,10 @@ def test_a_failure_before_the_rename_leaves_the_old_file_alone(
     step: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "file"
-    durable.write_once(path, b"old")
+    durable.write_atomically(path, b"old")
     monkeypatch.setattr(os, step, Mock(side_effect=OSError(28, "No space left on device")))
     with pytest.raises(OSError, match="No space"):
-        durable.write_once(path, b"new")
+        durable.write_atomically(path, b"new")
     assert path.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [path]
 
@@ -56,7 +56,7 @@ def test_data_is_synced_before_the_rename_and_the_directory_after_it(
     for name in ("write", "fdatasync", "replace", "fsync"):
         getattr(steps, name).side_effect = getattr(os, name)
         monkeypatch.setattr(os, name, getattr(steps, name))
-    durable.write_once(tmp_path / "file", b"new")
+    durable.write_atomically(tmp_path / "file", b"new")
     assert [name for name, *_ in steps.mock_calls] == ["write", "fdatasync", "replace", "fsync"]
 
 

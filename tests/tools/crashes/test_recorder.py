@@ -32,8 +32,8 @@ def databases(folder: Path) -> None:
 def everything(folder: Path) -> None:
     """Each sort of change, by each way to make it."""
     (folder / "kept").rename(folder / "moved")
-    durable.write_once(folder / "once", b"first")
-    durable.write_once(folder / "once", b"second")
+    durable.write_atomically(folder / "once", b"first")
+    durable.write_atomically(folder / "once", b"second")
     (folder / "a").mkdir()
     (folder / "a/b").write_text("text")
     (folder / "a/link").symlink_to("b")
