@@ -309,7 +309,7 @@ class PartialDownload:
                 self._temp.unlink()
                 durable.sync_folder(self._to.parent)
                 return
-        durable.publish(self._temp, self._to)
+        durable.rename_into_place(self._temp, self._to)
 
     def _check_destination(self) -> None:
         if not self._overwrite and os.path.lexists(self._to):

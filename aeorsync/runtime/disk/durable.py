@@ -139,7 +139,7 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     sync_folder(path.parent)
 
 
-def publish(staged: Path, path: Path) -> None:
+def rename_into_place(staged: Path, path: Path) -> None:
     """Rename a finished, synced file to ``path``, and replace any file there; durable.
 
     Both are in the same folder.

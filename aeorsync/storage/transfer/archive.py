@@ -29,7 +29,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.runtime import randomness
-from aeorsync.runtime.disk.durable import publish, sync_file
+from aeorsync.runtime.disk.durable import rename_into_place, sync_file
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire.framing import Codec, Frame, Kind, encode, encode_chunk, parse_chunk
 
@@ -127,7 +127,7 @@ class ArchiveWriter:
             size = self._file.tell()
             self._file.close()
             self._require_free()
-            publish(self._staged, self._path)
+            rename_into_place(self._staged, self._path)
         except OSError as error:
             if self._staged.exists():
                 raise self._write_error(error) from error
