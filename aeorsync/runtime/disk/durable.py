@@ -21,7 +21,7 @@ from aeorsync.runtime import randomness
 if TYPE_CHECKING:
     from ctypes import _NamedFuncPointer
 
-_NO_SYNC: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
+_UNSUPPORTED_ERRNOS: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
 """Errors that mean the file system cannot sync directories. A real failure is EIO."""
 _START_WRITING: Final = 2
 """SYNC_FILE_RANGE_WRITE of Linux."""
@@ -82,7 +82,7 @@ def sync_open_folder(folder: int) -> None:
     try:
         os.fsync(folder)
     except OSError as error:
-        if error.errno not in _NO_SYNC:
+        if error.errno not in _UNSUPPORTED_ERRNOS:
             raise
 
 
