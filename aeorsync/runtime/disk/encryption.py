@@ -15,7 +15,7 @@ _POLICY: Final = 0xC0096616
 _KEY_STATUS: Final = 0xC080661A
 """``FS_IOC_GET_ENCRYPTION_KEY_STATUS``: kind and name of a key; its status is at `_STATUS_AT`."""
 _SIZE: Final = 24
-_SECOND: Final = 2
+_POLICY_V2: Final = 2
 """The policy version that refers to its key by identifier, and also that key specifier type."""
 _IDENTIFIER: Final = slice(16, 32)
 _STATUS_AT: Final = 64
@@ -29,12 +29,12 @@ def is_locked(folder: int) -> bool:
         fcntl.ioctl(folder, _POLICY, policy)
     except OSError:
         return False  # it is not encrypted
-    status = _read_key_status(folder, policy) if policy[8] == _SECOND else 0
+    status = _read_key_status(folder, policy) if policy[8] == _POLICY_V2 else 0
     return status == _ABSENT or (status != _PRESENT and _needs_key(folder))
 
 
 def _read_key_status(folder: int, policy: bytearray) -> int:
-    key = bytearray(struct.pack("II", _SECOND, 0) + policy[_IDENTIFIER] + bytes(104))
+    key = bytearray(struct.pack("II", _POLICY_V2, 0) + policy[_IDENTIFIER] + bytes(104))
     try:
         fcntl.ioctl(folder, _KEY_STATUS, key)
     except OSError:
