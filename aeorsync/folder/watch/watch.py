@@ -424,7 +424,7 @@ class FolderWatcher:
             self._possible_partial_saves.add(path)
 
     def _fall_back_to_polling(self) -> None:
-        if not self._is_limited and inotify.available():
+        if not self._is_limited and inotify.is_available():
             text = _LIMITED_MESSAGE.format(poll=self._timing.poll, limit=self._exhausted_limit)
             self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True

@@ -1,6 +1,6 @@
 """Reports changes in folders through the three inotify system calls of Linux.
 
-The constants come from ``<sys/inotify.h>``. `available` is false on systems without inotify.
+The constants come from ``<sys/inotify.h>``. `is_available` is false on systems without inotify.
 """
 
 import ctypes
@@ -45,7 +45,7 @@ class Event(NamedTuple):
 _library = ctypes.CDLL(None, use_errno=True)
 
 
-def available() -> bool:
+def is_available() -> bool:
     """Whether the system has inotify."""
     return hasattr(_library, "inotify_init1")
 
@@ -68,7 +68,7 @@ def watch(queue: int, folder: int, mask: Mask) -> int:
 
 def unwatch(queue: int, number: int) -> None:
     """Stop watching a folder; harmless when it is not watched."""
-    if available():
+    if is_available():
         _library.inotify_rm_watch(queue, number)
 
 
@@ -86,7 +86,7 @@ def read(queue: int) -> Iterator[Event]:
 
 
 def _call(name: str, *values: object) -> int:
-    if not available():
+    if not is_available():
         raise OSError("this system has no inotify")
     number = int(getattr(_library, name)(*values))
     if number < 0:
