@@ -32,7 +32,7 @@ def is_open_for_writing(handle: int) -> bool:
 
     ``handle`` has to be open for reading only.
     """
-    if not _is_refused(handle):
+    if not _is_read_lease_refused(handle):
         return False
     return not mounts.leases_depend_on_server(mounts.kind(handle)) or _has_local_writer(handle)
 
@@ -45,12 +45,12 @@ def ensure_next_write_updates_times(handle: int) -> None:
 
     ``handle`` must be open read-only.
     """
-    if _is_refused(handle):
+    if _is_read_lease_refused(handle):
         with suppress(OSError):
             durable.sync_file(handle)
 
 
-def _is_refused(handle: int) -> bool:
+def _is_read_lease_refused(handle: int) -> bool:
     if not hasattr(fcntl, "F_SETLEASE"):
         return False
     try:
