@@ -67,8 +67,8 @@ def _is_read_lease_refused(handle: int) -> bool:
 def _has_local_writer(handle: int) -> bool:
     """Whether a program of this user on this machine has a file open for writing."""
     wanted = Path(f"{_PROCESSES}/self/fd/{handle}").readlink()
-    for process in _numbers(_PROCESSES):
-        for number in _numbers(f"{_PROCESSES}/{process}/fd"):
+    for process in _list_numeric_entries(_PROCESSES):
+        for number in _list_numeric_entries(f"{_PROCESSES}/{process}/fd"):
             with suppress(OSError):  # it was closed meanwhile
                 is_it = Path(f"{_PROCESSES}/{process}/fd/{number}").readlink() == wanted
                 if is_it and _is_open_for_writing(process, number):
@@ -76,7 +76,7 @@ def _has_local_writer(handle: int) -> bool:
     return False
 
 
-def _numbers(folder: str) -> list[str]:
+def _list_numeric_entries(folder: str) -> list[str]:
     with suppress(OSError), os.scandir(folder) as entries:
         return [entry.name for entry in entries if entry.name.isdecimal()]
     return []  # the process has exited or belongs to another user
