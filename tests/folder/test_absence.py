@@ -219,7 +219,7 @@ def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
         assert [text for name, text in a.texts.items() if name[0] != "."] == [number]
         versions(b, f"after {number}")
         with (
-            patch.object(mounts, "kind", lambda _: "nfs4"),
+            patch.object(mounts, "file_system_type", lambda _: "nfs4"),
             patch.object(state_reset, "_GENERATION_ATTRIBUTE_PREFIX", "user.unseen."),
         ):
             at_work.sync()

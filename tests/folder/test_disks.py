@@ -252,7 +252,7 @@ def test_directories_with_colliding_names_are_not_merged(home: Person, there: Pe
 
 def test_a_second_write_to_a_memory_mapped_page_is_uploaded(a: Person, b: Person) -> None:
     with SafeRoot(a.path, "0" * 8) as root, root.open_directory() as top:
-        if mounts.kind(top.handle) == "tmpfs":
+        if mounts.file_system_type(top.handle) == "tmpfs":
             pytest.skip("a disk in memory never dates such a write")
     a.write("table", "0")
     with (a.path / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:

@@ -133,7 +133,7 @@ class SafeRoot:
     @cached_property
     def is_network_share(self) -> bool:
         """Whether other machines may change it without this kernel noticing."""
-        return mounts.is_shared(mounts.kind(self._handle))
+        return mounts.is_shared(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_modes(self) -> bool:
@@ -142,22 +142,22 @@ class SafeRoot:
             found = top.fingerprint(identity.ID_FILE)
             if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
-        return not mounts.is_plain(mounts.kind(self._handle))
+        return not mounts.is_plain(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_reliable_sync(self) -> bool:
         """Whether `sync` makes everything durable and reports errors; if not, use fsync."""
-        return durable.syncfs_reports_errors() and mounts.honors_syncfs(mounts.kind(self._handle))
+        return durable.syncfs_reports_errors() and mounts.honors_syncfs(mounts.file_system_type(self._handle))
 
     @cached_property
     def preserves_names(self) -> bool:
         """Whether the disk lists names as they were given; others may list é in two parts."""
-        return mounts.is_linux(mounts.kind(self._handle))
+        return mounts.is_linux(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_reliable_timestamps(self) -> bool:
         """Whether an unchanged fingerprint proves that a file is unchanged."""
-        kind = mounts.kind(self._handle)
+        kind = mounts.file_system_type(self._handle)
         if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
             return kind not in _FILESYSTEMS_WITHOUT_CTIME
         with (

@@ -32,7 +32,7 @@ _MOUNTINFO: Final = Path("/proc/self/mountinfo")
 _ESCAPED: Final = re.compile(rb"\\([0-7]{3})")
 
 
-def kind(handle: int) -> str:
+def file_system_type(handle: int) -> str:
     """Return the type of the file system as ``mount`` shows it, like ``ext4`` or ``fuse.sshfs``.
 
     It is empty where the system does not provide it.

@@ -25,7 +25,7 @@ def folder(tmp_path: Path) -> Path:
 @pytest.fixture
 def stick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make disks behave like USB sticks, without stable inode numbers or extended attributes."""
-    monkeypatch.setattr(mounts, "kind", lambda _: "exfat")
+    monkeypatch.setattr(mounts, "file_system_type", lambda _: "exfat")
 
 
 def sync(ledger: Ledger, folder: Path) -> RootId:
@@ -160,7 +160,7 @@ def test_a_read_only_folder_is_identified_by_inode_and_file_system_id(
 def test_a_folder_is_recognized_when_its_file_system_id_follows_the_device(
     ledger: Ledger, folder: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    monkeypatch.setattr(mounts, "kind", lambda _: kind)
+    monkeypatch.setattr(mounts, "file_system_type", lambda _: kind)
     first = sync(ledger, folder)
     ledger.journal.root = f"{first.inode}:7"
     assert sync(ledger, folder) == first

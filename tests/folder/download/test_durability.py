@@ -42,7 +42,7 @@ def test_each_download_is_fsynced_unless_the_file_system_honors_syncfs(
     a.sync()
     fsynced.clear()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(mounts, "kind", lambda _: kind)
+        patch.setattr(mounts, "file_system_type", lambda _: kind)
         assert b.sync().downloaded == len(NAMES)
     assert inodes_in(b.path) <= fsynced
 
@@ -51,6 +51,6 @@ def test_each_download_is_fsynced_unless_the_file_system_honors_syncfs(
 def test_many_downloads_to_ext4_share_one_syncfs(
     a: Person, b: Person, fsynced: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(mounts, "kind", lambda _: "ext4")
+    monkeypatch.setattr(mounts, "file_system_type", lambda _: "ext4")
     share(a, b, *NAMES)
     assert not {(b.path / name).stat().st_ino for name in NAMES} & fsynced

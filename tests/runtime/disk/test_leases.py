@@ -39,7 +39,7 @@ def test_writer_is_detected_without_false_positives(
     file.write_text("x")
     if kind != "ext4":
         monkeypatch.setattr(fcntl, "fcntl", refuse)
-        monkeypatch.setattr(mounts, "kind", lambda _: kind)
+        monkeypatch.setattr(mounts, "file_system_type", lambda _: kind)
     assert not asked(file)
     command = [sys.executable, "-c", WRITER, file]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:

@@ -105,7 +105,7 @@ def _dated(
         "lstat": lambda *at, **how: seen(os.lstat(*at, **how)),
         "fstat": lambda handle: seen(os.fstat(handle)),
     }
-    with _seen_by_client(calls), patch.object(mounts, "kind", lambda _: kind):
+    with _seen_by_client(calls), patch.object(mounts, "file_system_type", lambda _: kind):
         yield
 
 
@@ -132,7 +132,7 @@ def _spelled(kind: str, form: str, _folder: Path) -> Iterator[None]:
     calls |= {name: by_two(getattr(os, name)) for name in ("link", "rename", "symlink")}
     with (
         _seen_by_client(calls),
-        patch.object(mounts, "kind", lambda _: kind),
+        patch.object(mounts, "file_system_type", lambda _: kind),
         patch.object(rename, "rename_new", moving(rename.rename_new)),
         patch.object(rename, "exchange", moving(rename.exchange)),
     ):
