@@ -199,7 +199,7 @@ def _folder_and_ancestors(folder: Path) -> Iterator[Path]:
         with suppress(OSError):
             handle = os.open(top, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
-                found = mounts.number(handle)
+                found = mounts.mount_id(handle)
             finally:
                 os.close(handle)
             if found != (mount or found):

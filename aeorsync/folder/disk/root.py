@@ -106,7 +106,7 @@ class SafeRoot:
             raise RootGoneError(text) from error
         found = os.fstat(self._handle)
         self._device_and_inode = found.st_dev, found.st_ino
-        self._mount = mounts.number(self._handle)
+        self._mount = mounts.mount_id(self._handle)
         self._previous_id = known
         self._is_id_ensured = False
         self.id = RootId.from_descriptor(self._handle)
@@ -251,7 +251,7 @@ class SafeRoot:
             return False
         with handle:
             is_it = os.path.samestat(os.fstat(handle), folder)
-            return is_it and (quick is not None or mounts.number(handle) == self._mount)
+            return is_it and (quick is not None or mounts.mount_id(handle) == self._mount)
 
     def mount_points(self) -> frozenset[str]:
         """Return the paths inside the folder at which something is mounted now."""

@@ -37,7 +37,7 @@ def file_system_type(handle: int) -> str:
 
     It is empty where the system does not provide it.
     """
-    mount = number(handle)
+    mount = mount_id(handle)
     with suppress(OSError, IndexError):
         for row in _read_mountinfo() if mount else ():
             if os.fsdecode(row[0]) == mount:
@@ -45,7 +45,7 @@ def file_system_type(handle: int) -> str:
     return ""
 
 
-def number(handle: int) -> str:
+def mount_id(handle: int) -> str:
     """Return the mount ID of an open file, or an empty string if it is unavailable.
 
     A bind mount has a different ID from the rest of its file system.
@@ -71,7 +71,7 @@ def physical_location(folder: str) -> tuple[str, str] | None:
     except OSError:
         return None
     try:
-        path, mount = os.path.realpath(folder), number(handle)
+        path, mount = os.path.realpath(folder), mount_id(handle)
     finally:
         os.close(handle)
     with suppress(OSError, IndexError):
