@@ -350,7 +350,7 @@ class Directory:
                 raise OSError(error.errno, "it does not support symbolic links", name) from error
             raise
         # Some file systems would set the times of the symlink's target (sshfs).
-        if mounts.is_linux(mounts.file_system_type(self.handle)):
+        if mounts.is_linux_native(mounts.file_system_type(self.handle)):
             os.utime(name, ns=(mtime_ns, mtime_ns), dir_fd=self.handle, follow_symlinks=False)
         found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
         return StagedFile(self.handle, name, -1, local.inode(found), self.settings.mode)

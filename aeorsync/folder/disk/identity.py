@@ -85,11 +85,11 @@ class RootId(msgspec.Struct, frozen=True):
         if not self.folder_id:
             return is_as_before
         if found.folder_id != self.folder_id:
-            return not found.folder_id and is_as_before and mounts.is_linux(mounts.file_system_type(folder))
+            return not found.folder_id and is_as_before and mounts.is_linux_native(mounts.file_system_type(folder))
         if is_as_before:
             return True
         kind = mounts.file_system_type(folder)
-        is_other_inode = self.inode != found.inode and mounts.is_linux(kind)
+        is_other_inode = self.inode != found.inode and mounts.is_linux_native(kind)
         return not is_other_inode and (
             self.filesystem_id == found.filesystem_id or not mounts.has_stable_id(kind)
         )
@@ -113,7 +113,7 @@ def is_replaced(folder: int, folder_id: str) -> bool:
     try:
         os.stat(ID_FILE, dir_fd=folder, follow_symlinks=False)
     except OSError as error:
-        return isinstance(error, FileNotFoundError) and not mounts.is_linux(mounts.file_system_type(folder))
+        return isinstance(error, FileNotFoundError) and not mounts.is_linux_native(mounts.file_system_type(folder))
     return False
 
 
@@ -198,7 +198,7 @@ def read_file(folder: int, name: str, max_bytes: int) -> str:
 
 def write_attribute(top: Directory, name: str, text: str) -> bool:
     """Set an extended attribute of a folder. Return False if a file must be used instead."""
-    if mounts.is_linux(mounts.file_system_type(top.handle)):
+    if mounts.is_linux_native(mounts.file_system_type(top.handle)):
         with suppress(OSError, AttributeError):
             os.setxattr(top.handle, name, text.encode())
             return True

@@ -152,13 +152,13 @@ class SafeRoot:
     @cached_property
     def preserves_names(self) -> bool:
         """Whether the disk lists names as they were given; others may list é in two parts."""
-        return mounts.is_linux(mounts.file_system_type(self._handle))
+        return mounts.is_linux_native(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_reliable_timestamps(self) -> bool:
         """Whether an unchanged fingerprint proves that a file is unchanged."""
         kind = mounts.file_system_type(self._handle)
-        if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
+        if mounts.is_linux_native(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
             return kind not in _FILESYSTEMS_WITHOUT_CTIME
         with (
             self.open_directory() as top,

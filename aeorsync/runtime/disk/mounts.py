@@ -103,7 +103,7 @@ def _unescape(found: re.Match[bytes]) -> bytes:
     return bytes([int(found[1], 8)])
 
 
-def is_linux(kind: str) -> bool:
+def is_linux_native(kind: str) -> bool:
     """Whether the type is Linux-native, with extended attributes and stable inode numbers."""
     return kind in _LINUX or kind in _MEMORY
 
@@ -118,7 +118,7 @@ def honors_syncfs(kind: str) -> bool:
 
     On FUSE it succeeds without reaching the program behind the mount, which sees only `fsync`.
     """
-    return is_linux(kind)
+    return is_linux_native(kind)
 
 
 def is_plain(kind: str) -> bool:
@@ -131,7 +131,7 @@ def is_shared(kind: str) -> bool:
 
     This is true of NFS, SMB and most FUSE file systems.
     """
-    return bool(kind) and not is_linux(kind) and kind not in _OTHER_DISKS
+    return bool(kind) and not is_linux_native(kind) and kind not in _OTHER_DISKS
 
 
 def leases_depend_on_server(kind: str) -> bool:
