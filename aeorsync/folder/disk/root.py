@@ -142,7 +142,7 @@ class SafeRoot:
             found = top.fingerprint(identity.ID_FILE)
             if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
-        return not mounts.is_plain(mounts.file_system_type(self._handle))
+        return not mounts.is_from_other_os(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_reliable_sync(self) -> bool:

@@ -121,7 +121,7 @@ def honors_syncfs(kind: str) -> bool:
     return is_linux_native(kind)
 
 
-def is_plain(kind: str) -> bool:
+def is_from_other_os(kind: str) -> bool:
     """Whether the type comes from another operating system. Most do not store permissions."""
     return kind in _OTHER_DISKS or kind in _SMB
 
