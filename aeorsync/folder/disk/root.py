@@ -133,7 +133,7 @@ class SafeRoot:
     @cached_property
     def is_network_share(self) -> bool:
         """Whether other machines may change it without this kernel noticing."""
-        return mounts.is_shared(mounts.file_system_type(self._handle))
+        return mounts.is_network_file_system(mounts.file_system_type(self._handle))
 
     @cached_property
     def has_modes(self) -> bool:

@@ -126,7 +126,7 @@ def is_from_other_os(kind: str) -> bool:
     return kind in _OTHER_DISKS or kind in _SMB
 
 
-def is_shared(kind: str) -> bool:
+def is_network_file_system(kind: str) -> bool:
     """Whether other machines can change files without this kernel noticing.
 
     This is true of NFS, SMB and most FUSE file systems.
