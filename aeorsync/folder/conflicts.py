@@ -58,7 +58,7 @@ from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
 from aeorsync.folder.upload.batch import make_commit_file
 from aeorsync.folder.upload.large_files import report_rejected, upload_missing_chunks
 from aeorsync.runtime import bridge
-from aeorsync.runtime.disk.open_files import entries
+from aeorsync.runtime.disk.open_files import list_entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
 
 _ANY_INODE: Final = -1
@@ -385,7 +385,7 @@ def _needs_copy(loser: LosingVersion) -> bool:
 def _list_possible_copies(handle: int, original: str) -> list[str]:
     """Return the names in a folder that may be copies of a file."""
     return sorted(
-        entry.name for entry in entries(handle) if looks_like_copy_of(entry.name, original)
+        entry.name for entry in list_entries(handle) if looks_like_copy_of(entry.name, original)
     )
 
 

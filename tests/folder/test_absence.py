@@ -389,9 +389,9 @@ def test_deleting_a_conflict_copy_while_it_is_not_synced_discards_no_version(
 # Incomplete directory listings
 def sync_seeing(who: Person, listed: set[str]) -> None:
     """Sync on a disk that lists only some names. Expect a disk problem and no deletions."""
-    real = listing.entries
+    real = listing.list_entries
     with patch.object(
-        listing, "entries", lambda it: (one for one in real(it) if one.name in listed)
+        listing, "list_entries", lambda it: (one for one in real(it) if one.name in listed)
     ):
         outcome = who.sync()
     assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (

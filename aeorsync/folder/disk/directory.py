@@ -35,7 +35,7 @@ from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.disk import durable, leases, mounts, rename
-from aeorsync.runtime.disk.open_files import entries, open_to_read
+from aeorsync.runtime.disk.open_files import list_entries, open_to_read
 
 _COPY_BLOCK_SIZE: Final = 1 << 20
 OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -310,7 +310,7 @@ class Directory:
     def _remove_if_only_id_file(self, name: str) -> bool:
         """Remove a directory whose only entry is the ID file of a copied synced folder."""
         with FileDescriptor(os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=self.handle)) as handle:
-            if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
+            if any(entry.name != temp_names.ID_FILE for entry in list_entries(handle)):
                 return False
             os.unlink(temp_names.ID_FILE, dir_fd=handle)
         return self.remove_folder(name)

@@ -31,7 +31,7 @@ from aeorsync.core.versions import MAX_TARGET
 from aeorsync.errors import BadRequestError, NotFoundError, StartupError
 from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import randomness
-from aeorsync.runtime.disk.open_files import entries
+from aeorsync.runtime.disk.open_files import list_entries
 
 _STRIPPED_TRAILING_CHARS: Final = ". "
 _ENCODINGS: Final = (
@@ -126,7 +126,7 @@ def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = Fal
     ):
         return False
     folded = fold_name(name)
-    listed = {entry.name for entry in entries(folder) if fold_name(entry.name) == folded}
+    listed = {entry.name for entry in list_entries(folder) if fold_name(entry.name) == folded}
     if in_any_form and _to_nfc(name) in map(_to_nfc, listed):
         return False
     return bool(listed) and name not in listed
@@ -137,7 +137,7 @@ def resolves_to_variant(folder: int, name: str) -> bool:
     if not any(_entry_exists(folder, one) for one in spelling_variants(name)):
         return False
     folded, requested = fold_name(name), _stat_summary(folder, name)
-    listed = [entry.name for entry in entries(folder) if fold_name(entry.name) == folded]
+    listed = [entry.name for entry in list_entries(folder) if fold_name(entry.name) == folded]
     return name not in listed and any(_stat_summary(folder, one) == requested for one in listed)
 
 
@@ -174,7 +174,7 @@ def legacy_encoded_spellings(name: str) -> set[str]:
 
 def list_misencoded_names(folder: int) -> frozenset[str]:
     """Return the names in a directory that may be in an encoding other than UTF-8."""
-    names = [entry.name for entry in entries(folder)]
+    names = [entry.name for entry in list_entries(folder)]
     return frozenset(name for name in names if "?" in name or not is_utf8(name))
 
 

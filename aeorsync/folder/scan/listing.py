@@ -18,7 +18,7 @@ from aeorsync.core.hashing import hasher
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.names import is_utf8
 from aeorsync.runtime import private_marker
-from aeorsync.runtime.disk.open_files import entries
+from aeorsync.runtime.disk.open_files import list_entries
 
 STAT_BATCH_SIZE: Final = 4096
 """Number of entries that are passed to `stat` as one slice."""
@@ -75,7 +75,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     """
     found = Listing()
     folders, others = found.folders, found.non_folders
-    for entry in entries(handle):
+    for entry in list_entries(handle):
         (folders if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
     if known is not None:
         _restore_original_spellings(found, handle, known)

@@ -43,7 +43,7 @@ from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.disk import inotify
 from aeorsync.runtime.disk.inotify import Event, Mask
-from aeorsync.runtime.disk.open_files import entries
+from aeorsync.runtime.disk.open_files import list_entries
 
 MAX_PATHS: Final = 100_000
 """Maximum number of changed paths reported individually. More cause a full scan."""
@@ -265,7 +265,7 @@ class InotifyFeed:
         self._watch_ids[path] = number
         if path:
             self._watched_children.setdefault(local.parent(path), set()).add(path)
-        folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
+        folders = [one.name for one in list_entries(handle) if one.is_dir(follow_symlinks=False)]
         return [name for name in folders if names.is_utf8(name)]
 
     def _unwatch_tree(self, path: str) -> None:

@@ -21,7 +21,7 @@ def open_to_read(name: str, folder: int) -> int:
         return os.open(name, _READ, dir_fd=folder)
 
 
-def entries(folder: int) -> Iterator[os.DirEntry[str]]:
+def list_entries(folder: int) -> Iterator[os.DirEntry[str]]:
     """List the entries of an open folder.
 
     The folder is reopened, because some file systems list an open folder only once. On sshfs, the

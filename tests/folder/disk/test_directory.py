@@ -20,7 +20,7 @@ from aeorsync.folder.disk.root import (
     translate_disk_errors,
 )
 from aeorsync.runtime.disk import rename
-from aeorsync.runtime.disk.open_files import entries
+from aeorsync.runtime.disk.open_files import list_entries
 from tests.support.folders import change, put, texts
 from tests.support.folding import cut_ends, fold_case
 
@@ -230,7 +230,7 @@ def test_a_directory_is_listed_from_its_start_regardless_of_its_offset(root: Saf
     (root.path / "file").write_text("x")
     with root.open_directory() as folder:
         os.lseek(folder.handle, 0, os.SEEK_END)
-        assert [entry.name for entry in entries(folder.handle)] == ["file"]
+        assert [entry.name for entry in list_entries(folder.handle)] == ["file"]
 
 
 def test_changing_metadata_does_not_affect_other_hard_links_of_a_file(
