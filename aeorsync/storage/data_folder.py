@@ -24,7 +24,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotYetError, StartupErro
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk.durable import sync_folder, sync_open_folder, write_atomically
-from aeorsync.runtime.disk.rename import rename_new
+from aeorsync.runtime.disk.rename import rename_no_replace
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.database import REMEDY
@@ -327,7 +327,7 @@ def write_identity(path: Path, identity: Identity) -> Identity:
         write_atomically(staged, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
         folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            rename_new(folder, staged.name, folder, path.name)
+            rename_no_replace(folder, staged.name, folder, path.name)
             sync_open_folder(folder)
         except FileExistsError:
             staged.unlink()

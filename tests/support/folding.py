@@ -53,5 +53,5 @@ def _fold(
     monkeypatch.setattr(directory, "os", folding_os)
     monkeypatch.setattr(names, "os", folding_os)
     monkeypatch.setattr(open_files, "os", folding_os)
-    monkeypatch.setattr(rename, "rename_new", to(rename.rename_new))
+    monkeypatch.setattr(rename, "rename_no_replace", to(rename.rename_no_replace))
     monkeypatch.setattr(rename, "exchange", to(rename.exchange))

@@ -389,14 +389,14 @@ class Directory:
         self._require_unchanged(name, expected)
         try:
             with self._missing_as_changed(name):
-                inode = rename.rename_new(self.handle, name, folder.handle, to_name)
+                inode = rename.rename_no_replace(self.handle, name, folder.handle, to_name)
         except FileExistsError:
             folder.require_exact_name(to_name)
             folder._raise_changed(to_name)  # noqa: SLF001 - a folder like this one
         found = folder.fingerprint(to_name)
         if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
             with suppress(OSError):
-                rename.rename_new(folder.handle, to_name, self.handle, name)
+                rename.rename_no_replace(folder.handle, to_name, self.handle, name)
             self._raise_changed(name)
 
     def set_times_and_mode(
@@ -461,7 +461,7 @@ class Directory:
         wanted = name
         while True:
             try:
-                rename.rename_new(self.handle, temp_name, self.handle, wanted)
+                rename.rename_no_replace(self.handle, temp_name, self.handle, wanted)
             except FileExistsError:
                 wanted = names.rescue_name(name)
             else:
@@ -471,7 +471,7 @@ class Directory:
         """Give an entry a temporary name, if it is as expected; return that name."""
         temp_name = temp_names.displaced_name(self.settings.tag)
         with self._missing_as_changed(name):
-            inode = rename.rename_new(self.handle, name, self.handle, temp_name)
+            inode = rename.rename_no_replace(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):
             self.restore_name(temp_name, name)
             self._raise_changed(name)
@@ -479,7 +479,7 @@ class Directory:
 
     def _install_new(self, staged: StagedFile, name: str) -> None:
         try:
-            inode = rename.rename_new(self.handle, staged.name, self.handle, name)
+            inode = rename.rename_no_replace(self.handle, staged.name, self.handle, name)
             staged.inode = inode or staged.inode
         except FileExistsError:
             self.require_exact_name(name)

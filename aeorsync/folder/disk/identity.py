@@ -176,7 +176,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
     with suppress(OSError):
         if not write_attribute(top, ID_ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
-            write_file(top, ID_FILE, _ID_FILE_TEMPLATE.format(folder_id), rename.rename_new)
+            write_file(top, ID_FILE, _ID_FILE_TEMPLATE.format(folder_id), rename.rename_no_replace)
         top.sync()
     return read_folder_id(top.handle)
 

@@ -8,10 +8,10 @@
 Names are single components in open folders. A rename is visible immediately, and durable after
 `durable.sync_open_folder` of the folders.
 
-Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_new` creates a
+Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_no_replace` creates a
 hard link and removes the old name, which is equally safe for files, and `exchange` raises
 `NoExchangeError`. Some also lack hard links (exFAT through FUSE, phones, some SMB servers), and
-folders can never be linked. In these cases `rename_new` checks that the name is free and then
+folders can never be linked. In these cases `rename_no_replace` checks that the name is free and then
 renames. If another program creates a file with that name in the microseconds between, that file is
 lost. These file systems offer no safer call.
 """
@@ -39,7 +39,7 @@ _renameat2: Callable[..., int] | None = getattr(
 """Takes only ints and bytes, which ctypes passes correctly without ``argtypes``."""
 
 
-def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
+def rename_no_replace(folder: int, name: str, to_folder: int, to_name: str) -> int:
     """Rename an entry to a name that must not exist.
 
     Returns the entry's new inode number if it changed, or 0. It changes on some FUSE file systems

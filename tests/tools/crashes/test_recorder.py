@@ -47,7 +47,7 @@ def everything(folder: Path) -> None:
     handle = os.open(folder / "a", os.O_RDONLY)
     other = os.open(folder, os.O_RDONLY)
     rename.exchange(handle, "b", other, "once")
-    rename.rename_new(other, "once", handle, "new")
+    rename.rename_no_replace(other, "once", handle, "new")
     rename.replace(handle, "new", handle, "b")
     file_handle = os.open("f", os.O_RDWR | os.O_CREAT, 0o600, dir_fd=handle)
     os.write(file_handle, b"0123456789")

@@ -133,7 +133,7 @@ def _spelled(kind: str, form: str, _folder: Path) -> Iterator[None]:
     with (
         _seen_by_client(calls),
         patch.object(mounts, "file_system_type", lambda _: kind),
-        patch.object(rename, "rename_new", moving(rename.rename_new)),
+        patch.object(rename, "rename_no_replace", moving(rename.rename_no_replace)),
         patch.object(rename, "exchange", moving(rename.exchange)),
     ):
         yield
