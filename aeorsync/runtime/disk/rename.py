@@ -56,7 +56,7 @@ def rename_no_replace(folder: int, name: str, to_folder: int, to_name: str) -> i
     except OSError as error:
         if error.errno not in _NO_LINKS:
             raise
-        _rename_free(folder, name, to_folder, to_name)
+        _check_and_rename(folder, name, to_folder, to_name)
         return 0
     os.unlink(name, dir_fd=folder)
     with suppress(FileNotFoundError):
@@ -81,7 +81,7 @@ def replace(folder: int, name: str, to_folder: int, to_name: str) -> None:
     os.rename(name, to_name, src_dir_fd=folder, dst_dir_fd=to_folder)
 
 
-def _rename_free(folder: int, name: str, to_folder: int, to_name: str) -> None:
+def _check_and_rename(folder: int, name: str, to_folder: int, to_name: str) -> None:
     """Check that the new name is free, and rename; for disks that cannot do both in one step."""
     with suppress(FileNotFoundError):
         os.stat(to_name, dir_fd=to_folder, follow_symlinks=False)
