@@ -48,7 +48,7 @@ def rename_no_replace(folder: int, name: str, to_folder: int, to_name: str) -> i
     Raises `FileExistsError` if the name exists, and `OSError` for other failures. In both cases
     nothing was changed.
     """
-    if _rename(folder, name, to_folder, to_name, _NOREPLACE):
+    if _try_renameat2(folder, name, to_folder, to_name, _NOREPLACE):
         return 0
     before = os.stat(name, dir_fd=folder, follow_symlinks=False)
     try:
@@ -72,7 +72,7 @@ def exchange(folder: int, name: str, to_folder: int, to_name: str) -> None:
     Raises `NoExchangeError` if the file system does not support this, and `OSError` if a name does
     not exist or the call fails. In both cases nothing was changed.
     """
-    if not _rename(folder, name, to_folder, to_name, _EXCHANGE):
+    if not _try_renameat2(folder, name, to_folder, to_name, _EXCHANGE):
         raise NoExchangeError(errno.EOPNOTSUPP, "this file system cannot swap two names")
 
 
@@ -93,7 +93,7 @@ def _stat_signature(found: os.stat_result) -> tuple[int, int, int]:
     return found.st_mode, found.st_size, found.st_mtime_ns
 
 
-def _rename(folder: int, name: str, to_folder: int, to_name: str, flags: int) -> bool:
+def _try_renameat2(folder: int, name: str, to_folder: int, to_name: str, flags: int) -> bool:
     """Call ``renameat2``; returns False where the system or the file system lacks it."""
     if _renameat2 is None:
         return False
