@@ -509,7 +509,7 @@ class Directory:
         try:
             with self._missing_as_changed(name):
                 rename.exchange(self.handle, exchange_name, self.handle, name)
-        except rename.NoExchangeError:
+        except rename.ExchangeUnsupportedError:
             self._replace_without_exchange(staged, name, expected)
             return
         if self._is_unchanged(exchange_name, expected):
