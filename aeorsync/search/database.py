@@ -57,7 +57,7 @@ COMMIT;
 """
 
 
-class State(IntEnum):
+class ExtractionState(IntEnum):
     """The extraction state of a text."""
 
     WAITING = 0

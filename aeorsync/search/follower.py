@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
-from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, State
+from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, ExtractionState
 from aeorsync.search.worker import WORK_S, LostWorkerError, Worker
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
@@ -170,7 +170,7 @@ class Follower:
             if view.head.seq == seq:  # else the next step finds the change in the feed
                 self._postpone(wanted)
         elif kind in kinds.missing():
-            self._worker.call("fail", wanted.text, kind, State.LIBRARY)
+            self._worker.call("fail", wanted.text, kind, ExtractionState.LIBRARY)
         elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
             self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")
         else:

@@ -12,7 +12,7 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, PendingText, State, open_writer, text_of
+from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, text_of
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
 from aeorsync.search.words import fold, name_tokens, separate_words
@@ -45,7 +45,7 @@ class Index:
             for kind in set(KINDS) - set(missing()):
                 self._db.execute(
                     "UPDATE texts SET state = ?, reason = NULL WHERE state = ? AND reason = ?",
-                    (State.WAITING, State.LIBRARY, kind),
+                    (ExtractionState.WAITING, ExtractionState.LIBRARY, kind),
                 )
 
     def position(self) -> bytes | None:
@@ -57,7 +57,7 @@ class Index:
         """Count the entries and texts."""
         states = dict(self._db.execute("SELECT state, count(*) FROM texts GROUP BY state"))
         [[entries]] = self._db.execute("SELECT count(*) FROM entries")
-        waiting, failed = states.get(State.WAITING, 0), states.get(State.FAILED, 0)
+        waiting, failed = states.get(ExtractionState.WAITING, 0), states.get(ExtractionState.FAILED, 0)
         return Counts(entries, sum(states.values()), waiting, failed)
 
     def put(
@@ -85,8 +85,8 @@ class Index:
 
     def wanted(self, now_ms: int, limit: int) -> list[PendingText]:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
-        new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
-        rows = new or self._db.execute(_POSTPONED, (State.WAITING, now_ms, limit)).fetchall()
+        new = self._db.execute(_NEWEST, (ExtractionState.WAITING, limit)).fetchall()
+        rows = new or self._db.execute(_POSTPONED, (ExtractionState.WAITING, now_ms, limit)).fetchall()
         with self._transaction():
             for text, *_ in rows:
                 self._delete_if_unreferenced(text)
@@ -111,7 +111,7 @@ class Index:
         with self._transaction():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = NULL, head = ?, rest = ? WHERE id = ?",
-                (State.READ, found[:HEAD].encode("utf-8", "replace").decode(), rest, text),
+                (ExtractionState.READ, found[:HEAD].encode("utf-8", "replace").decode(), rest, text),
             )
             if found.strip():
                 self._db.execute(
@@ -119,7 +119,7 @@ class Index:
                     (text, separate_words(fold(found))),
                 )
 
-    def fail(self, text: int, reason: str, state: int = State.FAILED) -> None:
+    def fail(self, text: int, reason: str, state: int = ExtractionState.FAILED) -> None:
         """Record that the text of a file cannot be extracted."""
         with self._transaction():
             self._db.execute(
@@ -180,7 +180,7 @@ class Index:
         if known is not None:
             return int(known[0])
         new = "INSERT INTO texts (hash, state) VALUES (?, ?)"
-        return int(self._db.execute(new, (content, State.WAITING)).lastrowid or 0)
+        return int(self._db.execute(new, (content, ExtractionState.WAITING)).lastrowid or 0)
 
     def _remove(self, key: bytes) -> None:
         old = self._db.execute("SELECT id, text FROM entries WHERE key = ?", (key,)).fetchone()

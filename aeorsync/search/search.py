@@ -233,6 +233,6 @@ def _failures(index: sqlite3.Connection) -> list[Failure]:
     rows = index.execute(
         "SELECT key, reason FROM texts CROSS JOIN entries ON text = texts.id"
         " WHERE state = ? ORDER BY key LIMIT ?",
-        (database.State.FAILED, _MAX_LISTED_FAILURES),
+        (database.ExtractionState.FAILED, _MAX_LISTED_FAILURES),
     )
     return [Failure(paths.from_key(key), reason) for key, reason in rows]
