@@ -128,7 +128,7 @@ def _check_version(database: sqlite3.Connection) -> None:
 
 
 @contextmanager
-def reading(path: Path) -> Iterator[sqlite3.Connection]:
+def open_reader(path: Path) -> Iterator[sqlite3.Connection]:
     """Open a read-only snapshot of the index.
 
     Raises `sqlite3.Error` if the index is missing or unreadable.

@@ -138,7 +138,7 @@ class Search:
         Raises `UnavailableError` if the index is unreadable. A damaged index is deleted.
         """
         try:
-            with database.reading(self._path) as index:
+            with database.open_reader(self._path) as index:
                 return work(index)
         except sqlite3.Error as error:
             if database.is_broken(error):

@@ -83,7 +83,7 @@ def asked_ms(path: Path, looks: SearchFields, words: str, glob: str | None = Non
 
     began = time.thread_time()
     question = SearchQuery(parse_query(words), looks, b"", access, allows)
-    with database.reading(path) as index:
+    with database.open_reader(path) as index:
         finder = Finder(index, question)
         for found in finder.find_page(SearchCursor(), 20)[0]:
             finder.snippet(found)

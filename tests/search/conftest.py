@@ -103,7 +103,7 @@ class Kept:
         question = SearchQuery(
             parse_query(words), looks, folder, Access.from_rule_lists([rules]), allows
         )
-        with database.reading(self.path) as index:
+        with database.open_reader(self.path) as index:
             return Finder(index, question).find_page(place, limit)
 
     def find(self, words: str, **options: object) -> list[str]:
