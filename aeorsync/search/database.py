@@ -94,7 +94,7 @@ def open_writer(path: Path) -> sqlite3.Connection:
     try:
         return _connect(path)
     except sqlite3.DatabaseError as error:
-        if not is_broken(error):
+        if not needs_rebuild(error):
             raise
     remove(path)
     return _connect(path)
@@ -139,7 +139,7 @@ def open_reader(path: Path) -> Iterator[sqlite3.Connection]:
         yield database
 
 
-def is_broken(error: sqlite3.Error) -> bool:
+def needs_rebuild(error: sqlite3.Error) -> bool:
     """Whether an error means that the index must be rebuilt."""
     code = getattr(error, "sqlite_errorcode", None)
     # An error without a code comes from Python or this module, which rejected the data.

@@ -21,7 +21,7 @@ from typing import IO, Any, Final
 import msgspec
 
 from aeorsync.runtime.resources import lower_limit
-from aeorsync.search.database import is_broken, remove
+from aeorsync.search.database import needs_rebuild, remove
 from aeorsync.search.index import Index
 from aeorsync.search.worker import LENGTH, frame
 from aeorsync.wire.limits import GIB
@@ -44,7 +44,7 @@ def main() -> None:
     try:
         _serve(Index(path), sys.stdin.buffer, responses)
     except sqlite3.Error as error:
-        if not is_broken(error):
+        if not needs_rebuild(error):
             raise
         remove(path)
         sys.exit(str(error))
@@ -72,7 +72,7 @@ def _handle_request(index: Index, name: str, arguments: list[Any]) -> tuple[obje
     try:
         return getattr(index, name)(*arguments), None
     except sqlite3.Error as error:
-        if is_broken(error):
+        if needs_rebuild(error):
             raise
         return None, str(error)
 

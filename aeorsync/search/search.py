@@ -141,7 +141,7 @@ class Search:
             with database.open_reader(self._path) as index:
                 return work(index)
         except sqlite3.Error as error:
-            if database.is_broken(error):
+            if database.needs_rebuild(error):
                 database.remove(self._path)
                 text = "the search index was damaged; search again to rebuild it"
                 raise UnavailableError(text) from error
