@@ -158,7 +158,7 @@ def size(path: Path) -> int:
     return sum(name.stat().st_size for name in names if name.exists())
 
 
-def text_of(head: str | None, rest: bytes | None) -> str:
+def full_text(head: str | None, rest: bytes | None) -> str:
     """Return the full text of a row of ``texts``, or an empty string if not extracted."""
     try:
         return (head or "") + (zstandard.decompress(rest).decode() if rest else "")

@@ -30,7 +30,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, Rules
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.search.database import text_of
+from aeorsync.search.database import full_text
 from aeorsync.search.ranking import (
     Snippet,
     has_all,
@@ -214,7 +214,7 @@ class Finder:
 
     def _load_text(self, text: int) -> str:
         [row] = self._index.execute("SELECT head, rest FROM texts WHERE id = ?", (text,))
-        return text_of(*row)
+        return full_text(*row)
 
     def _name_score(self, key: bytes) -> float | None:
         return name_score(key.rpartition(b"\0")[2].decode(), self._in_names)

@@ -12,7 +12,7 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, text_of
+from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, full_text
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
 from aeorsync.search.words import fold, name_tokens, separate_words
@@ -201,7 +201,7 @@ class Index:
         row = self._db.execute(_UNUSED, (text,)).fetchone()
         if row is None:
             return
-        if (found := text_of(*row)).strip():
+        if (found := full_text(*row)).strip():
             self._db.execute(
                 "INSERT INTO words (words, rowid, tokens) VALUES ('delete', ?, ?)",
                 (text, separate_words(fold(found))),

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.core.paths import parse
 from aeorsync.search import follower
-from aeorsync.search.database import Counts, text_of
+from aeorsync.search.database import Counts, full_text
 from aeorsync.search.follower import LATER_MS
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.changes.operations import delete, rename
@@ -161,7 +161,7 @@ def test_missing_content_is_retried_later_without_side_effects(
     kept.follow()
     assert kept.find("text") == ["/a.txt"]
     [row] = kept.worker.index._db.execute("SELECT head, rest FROM texts")
-    assert len(text_of(*row)) == len(text)  # without the pieces of the first try
+    assert len(full_text(*row)) == len(text)  # without the pieces of the first try
 
 
 def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
