@@ -23,7 +23,7 @@ _BUSY_S: Final = 10.0
 _CACHE_KIB: Final = 32 << 10
 _LOG_PAGES: Final = 8 << 10
 """WAL size in 4 KiB pages that triggers a checkpoint, which can slow the node's writes."""
-_BROKEN: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
+_CORRUPTION_CODES: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 _SCHEMA: Final = f"""
 BEGIN;
 CREATE TABLE entries (
@@ -143,7 +143,7 @@ def needs_rebuild(error: sqlite3.Error) -> bool:
     """Whether an error means that the index must be rebuilt."""
     code = getattr(error, "sqlite_errorcode", None)
     # An error without a code comes from Python or this module, which rejected the data.
-    return isinstance(error, sqlite3.OperationalError) if code is None else code & 0xFF in _BROKEN
+    return isinstance(error, sqlite3.OperationalError) if code is None else code & 0xFF in _CORRUPTION_CODES
 
 
 def remove(path: Path) -> None:
