@@ -93,25 +93,25 @@ def decode(data: bytes, declared: str | None = None) -> str | None:
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
-            return _read(data[len(mark) :], encoding)
+            return _to_text(data[len(mark) :], encoding)
     known = _declared_codec(declared)
     if known is not None and known.startswith("iso2022_"):
-        return _read(data, known)
+        return _to_text(data, known)
     sample = data[:_SAMPLE]
     order = _utf_16(sample) if b"\0" in sample else None
     if order is not None:
-        return _read(data, order)
+        return _to_text(data, order)
     sample = _NUL_RUN.sub(b"", sample)
     if len(sample) - len(sample.translate(None, _CONTROLS)) > _MAX_CONTROL_FRACTION * len(sample):
         return None
-    text = _read(data, "utf-8")
+    text = _to_text(data, "utf-8")
     wrong = text.count(_REPLACEMENT_CHAR)
     if not wrong or len(data) - len(text) > _UTF8_EVIDENCE_RATIO * wrong:
         return text
-    return _read(data, known or _detect_code_page(data))
+    return _to_text(data, known or _detect_code_page(data))
 
 
-def _read(data: bytes, encoding: str) -> str:
+def _to_text(data: bytes, encoding: str) -> str:
     return codecs.getincrementaldecoder(encoding)("replace").decode(data)
 
 
