@@ -98,7 +98,7 @@ def decode(data: bytes, declared: str | None = None) -> str | None:
     if known is not None and known.startswith("iso2022_"):
         return _to_text(data, known)
     sample = data[:_SAMPLE]
-    order = _utf_16(sample) if b"\0" in sample else None
+    order = _detect_utf_16(sample) if b"\0" in sample else None
     if order is not None:
         return _to_text(data, order)
     sample = _NUL_RUN.sub(b"", sample)
@@ -115,7 +115,7 @@ def _to_text(data: bytes, encoding: str) -> str:
     return codecs.getincrementaldecoder(encoding)("replace").decode(data)
 
 
-def _utf_16(sample: bytes) -> str | None:
+def _detect_utf_16(sample: bytes) -> str | None:
     """Detect UTF-16 from the positions of NUL bytes. Return the codec name, or None."""
     half = len(sample) // 2
     high, low = sample[::2].count(0), sample[1::2].count(0)
