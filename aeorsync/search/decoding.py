@@ -150,7 +150,7 @@ def _detect_code_page(data: bytes) -> str:
     return _DEFAULT_CODE_PAGE if is_western else found[0]
 
 
-def page_text(data: bytes, declared: str | None = None) -> str | None:
+def html_text(data: bytes, declared: str | None = None) -> str | None:
     """Return an HTML page's text without scripts and styles, or None if it is binary.
 
     ``declared`` is an encoding declared outside the page, if any.
@@ -205,7 +205,7 @@ def _extract_mail_part_text(part: Message) -> str:
         return ""
     declared = part.get_content_charset()
     is_page = part.get_content_subtype() == "html"
-    return (page_text(content, declared) if is_page else decode(content, declared)) or ""
+    return (html_text(content, declared) if is_page else decode(content, declared)) or ""
 
 
 def _mail_header_text(value: str) -> str:

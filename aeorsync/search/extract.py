@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO
 from typing import Final
 
-from aeorsync.search.decoding import decode, mail_text, page_text
+from aeorsync.search.decoding import decode, mail_text, html_text
 from aeorsync.search.kinds import MAX_PLAIN, Kind
 from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
 from aeorsync.search.words import normalize_text
@@ -35,7 +35,7 @@ def _extract_plain_text(data: bytes) -> Iterator[str]:
 
 
 def _extract_html(data: bytes) -> Iterator[str]:
-    yield page_text(data) or ""
+    yield html_text(data) or ""
 
 
 def _extract_document(data: bytes) -> Iterator[str]:

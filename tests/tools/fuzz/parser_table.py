@@ -1642,7 +1642,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "text of a web page",
-        decoding.page_text,
+        decoding.html_text,
         [b"<meta charset=koi8-r><p>a<b>b</b><script>c</script>&amp;"],
         ("search.decoding:page_text",),
     ),
