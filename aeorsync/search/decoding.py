@@ -23,7 +23,7 @@ from typing import Final
 
 from aeorsync.search.kinds import HAS_GUESSES
 
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins like the mark of UTF-16
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -91,7 +91,7 @@ def decode(data: bytes, declared: str | None = None) -> str | None:
     ``data`` may end in the middle of a character. ``declared`` is the encoding that the file
     declares.
     """
-    for mark, encoding in _MARKS:
+    for mark, encoding in _BYTE_ORDER_MARKS:
         if data.startswith(mark):
             return _to_text(data[len(mark) :], encoding)
     known = _declared_codec(declared)
