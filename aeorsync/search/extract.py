@@ -83,7 +83,7 @@ def _format_cell(value: object) -> str:
     return str(int(value)) if isinstance(value, float) and value.is_integer() else str(value)
 
 
-def _pdf_pages(data: bytes) -> Iterator[str]:
+def _extract_pdf(data: bytes) -> Iterator[str]:
     from pypdfium2 import PdfDocument  # type: ignore[import-untyped]  # noqa: PLC0415  # optional
 
     with PdfDocument(data) as document:
@@ -101,5 +101,5 @@ _READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
     "office": office_text,
     "document": _extract_document,
     "sheet": _extract_spreadsheet,
-    "pdf": _pdf_pages,
+    "pdf": _extract_pdf,
 }
