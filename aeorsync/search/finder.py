@@ -41,7 +41,7 @@ from aeorsync.search.ranking import (
 )
 from aeorsync.search.words import Word, at_token, in_token, part_tokens, under_token
 
-ROUND: Final = 200
+ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
 _ENTRY: Final = "SELECT key, text FROM entries WHERE id = ?"
 _NAMES: Final = """
@@ -144,8 +144,8 @@ class Finder:
 
     def _next_round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
         """Return the next round of matches, and the ID to continue below (0 at the end)."""
-        part = list(islice(rows, ROUND))
-        return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
+        part = list(islice(rows, ROUND_SIZE))
+        return [found for _, found in part], part[-1][0] if len(part) == ROUND_SIZE else 0
 
     def _name_matches(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         if not before or self._query.looks == "content":

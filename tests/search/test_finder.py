@@ -72,7 +72,7 @@ def test_file_matching_by_name_and_content_is_returned_once(kept: Kept) -> None:
 def test_pagination_returns_every_match_once(
     kept: Kept, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
-    monkeypatch.setattr(finder, "ROUND", 5)
+    monkeypatch.setattr(finder, "ROUND_SIZE", 5)
     names = [f"/a/file {number}.txt" for number in range(17)]
     texts = [f"/b/{number}.txt" for number in range(12)]
     kept.take_in(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
@@ -87,7 +87,7 @@ def test_pagination_returns_every_match_once(
 def test_hidden_files_are_filtered_before_pagination(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(finder, "ROUND", 3)
+    monkeypatch.setattr(finder, "ROUND_SIZE", 3)
     for number in range(30):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
         if number % 10 == 0:
@@ -162,7 +162,7 @@ def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Kept
     kept.take_in({"/hidden/z": b"word, early"})
     kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(finder, "ROUND", 1)
+        patch.setattr(finder, "ROUND_SIZE", 1)
         found = kept.find("word", allows=lambda key, _: key.startswith(b"open"))
     assert found == ["/open/b", "/open/a"]
 

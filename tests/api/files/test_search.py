@@ -127,7 +127,7 @@ def test_a_limited_key_finds_what_it_may_list_and_read(node: Searcher) -> None:
 def test_hidden_files_do_not_affect_search_results(
     loop: asyncio.Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(finder, "ROUND", 3)
+    monkeypatch.setattr(finder, "ROUND_SIZE", 3)
     rules = (KeyRule("/open/hush*{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
     answers = []
     for name in ("with", "without"):
