@@ -84,7 +84,7 @@ class SearchQuery(msgspec.Struct, frozen=True):
     words: tuple[Word, ...]  # all must occur in the name, or all in the text
     looks: SearchFields  # whether to search names, contents or both
     folder: bytes  # key of the folder to search, or empty for the whole tree
-    access: Access  # the caller's permissions, for `hints`
+    access: Access  # the caller's permissions, for `path_hints`
     # Whether the caller may find a path by its `name` or by its `content`.
     allows: Callable[[bytes, FoundIn], bool]
 
@@ -113,7 +113,7 @@ class Finder:
         self._query = query
         self._in_names = [word.name_pattern() for word in query.words]
         self._in_texts = [word.text_pattern() for word in query.words]
-        self._hints = _join_with_and(hints(query.folder, query.access))
+        self._hints = _join_with_and(path_hints(query.folder, query.access))
 
     def find_page(
         self, cursor: SearchCursor, limit: int
@@ -224,7 +224,7 @@ def _join_with_and(expressions: Iterable[str]) -> str:
     return " AND ".join(f"({one})" for one in dict.fromkeys(expressions))
 
 
-def hints(folder: bytes, access: Access) -> Iterator[str]:
+def path_hints(folder: bytes, access: Access) -> Iterator[str]:
     """Yield the hints that describe the paths a caller may find in a folder.
 
     ``folder`` is the folder's key, or empty for the root.

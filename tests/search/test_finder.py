@@ -10,7 +10,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, from_key, parse, to_key
 from aeorsync.search import finder
-from aeorsync.search.finder import FoundIn, SearchCursor, hints
+from aeorsync.search.finder import FoundIn, SearchCursor, path_hints
 from aeorsync.search.index import HEAD
 from aeorsync.search.words import name_tokens
 from tests.search.conftest import Kept
@@ -196,13 +196,13 @@ def test_hint_matches_every_path_that_its_rule_allows(example: tuple[str, str]) 
     if not Glob.parse(glob).matches(path):
         return
     access = Access.from_rule_lists([[(glob, "-r--l---")]])
-    assert all(fits(hint, path) for hint in hints(b"", access))
+    assert all(fits(hint, path) for hint in path_hints(b"", access))
 
 
 @pytest.mark.parametrize("glob", ["**", "!/a/**", "/*/*", "/**", "**/[ab]*", "**/é*"])
 def test_unconstrained_glob_has_no_hint(glob: str) -> None:
     access = Access.from_rule_lists([[("/a/**", "-r--l---"), (glob, "-r--l---")]])
-    assert list(hints(b"", access)) == []
+    assert list(path_hints(b"", access)) == []
 
 
 def test_each_list_of_rules_gives_hints() -> None:
@@ -211,7 +211,7 @@ def test_each_list_of_rules_gives_hints() -> None:
     )
 
     def is_shown(path: str, folder: bytes = b"") -> bool:
-        return all(fits(hint, path) for hint in hints(folder, access))
+        return all(fits(hint, path) for hint in path_hints(folder, access))
 
     assert is_shown("/docs/a.pdf")
     assert is_shown("/docs/old/a.pdf", b"docs\0old")
