@@ -255,11 +255,11 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
             yield from _ancestor_expressions(rule.target)
         if {Op.READ, Op.LIST} & rule.flags:
             yield from (
-                [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.templates())
+                [""] if rule.glob.is_negated else map(_template_expression, rule.glob.templates())
             )
 
 
-def _outline_expression(template: bytes) -> str:
+def _template_expression(template: bytes) -> str:
     """Return the expression for a glob template, or an empty string if it matches all."""
     *above, name = template.split(b"/")
     fixed = list(takewhile(_is_fixed, above))
