@@ -262,13 +262,13 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
 def _template_expression(template: bytes) -> str:
     """Return the expression for a glob template, or an empty string if it matches all."""
     *above, name = template.split(b"/")
-    fixed = list(takewhile(_is_fixed, above))
+    fixed = list(takewhile(_is_literal, above))
     tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
-    tokens += [under_token(one) for one in above[len(fixed) :] if _is_fixed(one)]
+    tokens += [under_token(one) for one in above[len(fixed) :] if _is_literal(one)]
     return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(part_tokens(name))))
 
 
-def _is_fixed(name: bytes) -> bool:
+def _is_literal(name: bytes) -> bool:
     return b"\0" not in name
 
 
