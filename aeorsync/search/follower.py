@@ -56,7 +56,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     walked: bytes | None = None
 
 
-class Follower:
+class IndexUpdater:
     """Indexes the changes to one node's tree. Blocking, and for one thread at a time."""
 
     def __init__(self, repository: Repository, worker: Worker, wall: WallClock) -> None:

@@ -20,7 +20,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
-from aeorsync.search.follower import LATER_MS, Follower
+from aeorsync.search.follower import LATER_MS, IndexUpdater
 from aeorsync.search.worker import LostWorkerError, Worker
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
@@ -92,7 +92,7 @@ class Search:
         self._wall = wall
         self._path = folder / database.FILE_NAME
         self._worker = Worker(self._path)
-        self._updater = Follower(repository, self._worker, wall)
+        self._updater = IndexUpdater(repository, self._worker, wall)
         self._wanted = asyncio.Event()
         self._listener: Listener[Committed] | None = None
         self._stepped = asyncio.Condition()

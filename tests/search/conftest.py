@@ -18,7 +18,7 @@ from aeorsync.search.finder import (
     SearchMatch,
     SearchQuery,
 )
-from aeorsync.search.follower import Follower
+from aeorsync.search.follower import IndexUpdater
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query
 from aeorsync.storage.repository import Repository
@@ -70,7 +70,7 @@ class Kept:
         self.clock = FakeClock(1_800_000_000_000)
         self.repository: Repository = memory_repository(wall=self.clock)
         self.worker = OwnWorker(self.path)
-        self.follower = Follower(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
+        self.follower = IndexUpdater(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
     def follow(self) -> None:
         """Bring the index up to date."""
@@ -86,7 +86,7 @@ class Kept:
 
     def begin_again(self) -> None:
         """Simulate a restart of the follower."""
-        self.follower = Follower(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
+        self.follower = IndexUpdater(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
     def page(
         self,
