@@ -45,7 +45,7 @@ HIDDEN: Final = b".aeordb-"
 """Top-level names with this prefix are neither listed nor searchable."""
 
 
-class Position(msgspec.Struct, frozen=True, array_like=True):
+class IndexPosition(msgspec.Struct, frozen=True, array_like=True):
     """The progress of indexing through the tree and its change feed."""
 
     epoch: int  # epoch of `seq`
@@ -64,7 +64,7 @@ class IndexUpdater:
         self._worker = worker
         self._wall = wall
         self._reader = FileReader(PeekingSource(repository.store))
-        self.position: Position | None = None  # as of the last step
+        self.position: IndexPosition | None = None  # as of the last step
         self.counts = Counts()  # index totals as of the last count
         # Whether all paths and texts have been indexed at least once since startup.
         self.was_fully_indexed = False
@@ -74,7 +74,7 @@ class IndexUpdater:
         self._worker.stop_if_file_is_lost()
         # Queried on every step, because the indexer replaces an unusable index with a new one.
         kept = self._worker.call("position")
-        position = self._initial_position() if kept is None else msgspec.msgpack.decode(kept, type=Position)
+        position = self._initial_position() if kept is None else msgspec.msgpack.decode(kept, type=IndexPosition)
         self.position = position
         if position.walked is not None:
             self._walk(position, position.walked)
@@ -90,21 +90,21 @@ class IndexUpdater:
         """Refresh the index totals."""
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
 
-    def _initial_position(self) -> Position:
+    def _initial_position(self) -> IndexPosition:
         self.was_fully_indexed = False
-        return Position(self._repository.epoch, self._repository.head.seq, walked=b"")
+        return IndexPosition(self._repository.epoch, self._repository.head.seq, walked=b"")
 
-    def _walk(self, position: Position, after: bytes) -> None:
+    def _walk(self, position: IndexPosition, after: bytes) -> None:
         """Index the next paths of the tree, and remove paths that no longer exist."""
         with self._repository.view() as view:
             items = list(islice(view.walk(after=after), STEP))
         last = items[-1][0] if len(items) == STEP else None
         is_whole = last is None and view.head.seq == position.seq
-        reached = Position(position.epoch, position.seq, view.head.root if is_whole else b"", last)
+        reached = IndexPosition(position.epoch, position.seq, view.head.root if is_whole else b"", last)
         rows = [_row(key, data) for key, data in items if _is_searchable(key)]
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
-    def _index_next_changes(self, position: Position) -> None:
+    def _index_next_changes(self, position: IndexPosition) -> None:
         """Index the next changes from the feed."""
         with self._repository.view() as view:
             # The feed may be ahead of the view's head, so read only changes that the view
@@ -116,7 +116,7 @@ class IndexUpdater:
             root = view.head.root if view.head.seq == last else b""
             self._index_paths(view, (change.key for change in changes), (last, root))
 
-    def _resync_with_tree(self, position: Position) -> None:
+    def _resync_with_tree(self, position: IndexPosition) -> None:
         """Index the differences between the indexed tree and the current tree."""
         if position.root:
             with suppress(CorruptError):  # the old tree is not kept any more
@@ -142,7 +142,7 @@ class IndexUpdater:
                 gone.append(key)
             else:
                 rows.append(_row(key, data))
-        position = Position(self._repository.epoch, *reached)
+        position = IndexPosition(self._repository.epoch, *reached)
         self._worker.call("put", rows, gone, None, msgspec.msgpack.encode(position))
 
     def _extract_due_texts(self, seq: int) -> bool:
