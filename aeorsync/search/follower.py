@@ -29,7 +29,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import MIB
 
-STEP: Final = 1000
+PATHS_PER_STEP: Final = 1000
 """The number of paths per step."""
 TEXTS: Final = 16
 """The maximum number of texts extracted per step."""
@@ -97,8 +97,8 @@ class IndexUpdater:
     def _walk(self, position: IndexPosition, after: bytes) -> None:
         """Index the next paths of the tree, and remove paths that no longer exist."""
         with self._repository.view() as view:
-            items = list(islice(view.walk(after=after), STEP))
-        last = items[-1][0] if len(items) == STEP else None
+            items = list(islice(view.walk(after=after), PATHS_PER_STEP))
+        last = items[-1][0] if len(items) == PATHS_PER_STEP else None
         is_whole = last is None and view.head.seq == position.seq
         reached = IndexPosition(position.epoch, position.seq, view.head.root if is_whole else b"", last)
         rows = [_row(key, data) for key, data in items if _is_searchable(key)]
@@ -109,7 +109,7 @@ class IndexUpdater:
         with self._repository.view() as view:
             # The feed may be ahead of the view's head, so read only changes that the view
             # contains.
-            number = min(STEP, view.head.seq - position.seq)
+            number = min(PATHS_PER_STEP, view.head.seq - position.seq)
             changes = self._repository.changes(position.seq, number)
             last = changes[-1].seq
             # The index has exactly this tree only if nothing was changed since.
@@ -128,7 +128,7 @@ class IndexUpdater:
         with self._repository.view() as view:
             differences = self._repository.diff_trees(old, view.head.root)
             keys = (key for key, _, _ in differences)
-            while part := list(islice(keys, STEP)):
+            while part := list(islice(keys, PATHS_PER_STEP)):
                 # If interrupted here, the index matches neither tree and is walked again.
                 self._index_paths(view, part, (-1, b""))
             self._index_paths(view, (), (view.head.seq, view.head.root))

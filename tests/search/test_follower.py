@@ -22,7 +22,7 @@ def change(kept: Kept, operation: object) -> None:
 def test_tree_is_indexed_in_steps_and_then_tracked(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(follower, "STEP", 4)
+    monkeypatch.setattr(follower, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/a/{number}.txt", f"text {number}".encode())
     assert kept.follower.step()
@@ -51,7 +51,7 @@ def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
 
 
 def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(follower, "STEP", 4)
+    monkeypatch.setattr(follower, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
     kept.follower.step()
