@@ -31,7 +31,7 @@ from aeorsync.wire.limits import MIB
 
 PATHS_PER_STEP: Final = 1000
 """The number of paths per step."""
-TEXTS: Final = 16
+TEXTS_PER_STEP: Final = 16
 """The maximum number of texts extracted per step."""
 STEP_BYTES: Final = 4 * MIB
 """Bytes of files after which a step ends."""
@@ -150,7 +150,7 @@ class IndexUpdater:
 
         Return whether any were due.
         """
-        rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
+        rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS_PER_STEP)
         wanted = msgspec.convert(rows, list[PendingText])
         read = 0
         self.was_fully_indexed = self.was_fully_indexed or not wanted
