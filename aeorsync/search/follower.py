@@ -35,7 +35,7 @@ TEXTS_PER_STEP: Final = 16
 """The maximum number of texts extracted per step."""
 STEP_BYTES: Final = 4 * MIB
 """Bytes of files after which a step ends."""
-LATER_MS: Final = 3_600_000
+RETRY_DELAY_MS: Final = 3_600_000
 """The retry delay for a file whose content is not available on this node."""
 FIRST_ATTEMPT_S: Final = 1.0
 """CPU seconds allowed for the first extraction of a text. A text that needs more is retried once
@@ -201,7 +201,7 @@ class IndexUpdater:
         return STEP_BYTES if is_hard else size
 
     def _postpone(self, wanted: PendingText) -> None:
-        self._worker.call("postpone", wanted.text, self._wall.now_ms() + LATER_MS)
+        self._worker.call("postpone", wanted.text, self._wall.now_ms() + RETRY_DELAY_MS)
 
 
 def _is_searchable(key: bytes) -> bool:

@@ -20,7 +20,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
-from aeorsync.search.follower import LATER_MS, IndexUpdater
+from aeorsync.search.follower import RETRY_DELAY_MS, IndexUpdater
 from aeorsync.search.worker import LostWorkerError, Worker
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
@@ -219,7 +219,7 @@ class Search:
 
     async def _wait_for_changes(self, news: Listener[Committed]) -> None:
         """Wait for a change, or until postponed files are due for a retry."""
-        for pause in (_IDLE_TIMEOUT_S, LATER_MS / 1000):
+        for pause in (_IDLE_TIMEOUT_S, RETRY_DELAY_MS / 1000):
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     async for _ in news:

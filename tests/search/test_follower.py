@@ -7,7 +7,7 @@ import pytest
 from aeorsync.core.paths import parse
 from aeorsync.search import follower
 from aeorsync.search.database import Counts, full_text
-from aeorsync.search.follower import LATER_MS
+from aeorsync.search.follower import RETRY_DELAY_MS
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
@@ -157,7 +157,7 @@ def test_missing_content_is_retried_later_without_side_effects(
     kept.repository.store.put_chunks([chunk])
     kept.follow()
     assert kept.find("text") == []
-    kept.clock.now += LATER_MS
+    kept.clock.now += RETRY_DELAY_MS
     kept.follow()
     assert kept.find("text") == ["/a.txt"]
     [row] = kept.worker.index._db.execute("SELECT head, rest FROM texts")
