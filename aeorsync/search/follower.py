@@ -41,7 +41,7 @@ FIRST_ATTEMPT_S: Final = 1.0
 """CPU seconds allowed for the first extraction of a text. A text that needs more is retried once
 no new texts remain, with `SLOW_ATTEMPT_S` seconds plus the same again per MiB."""
 SLOW_ATTEMPT_S: Final = 5.0
-HIDDEN: Final = b".aeordb-"
+HIDDEN_PREFIX: Final = b".aeordb-"
 """Top-level names with this prefix are neither listed nor searchable."""
 
 
@@ -205,7 +205,7 @@ class IndexUpdater:
 
 
 def _is_searchable(key: bytes) -> bool:
-    return not key.startswith(HIDDEN) and not is_system_key(key)
+    return not key.startswith(HIDDEN_PREFIX) and not is_system_key(key)
 
 
 def _row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
