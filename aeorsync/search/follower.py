@@ -101,7 +101,7 @@ class IndexUpdater:
         last = items[-1][0] if len(items) == PATHS_PER_STEP else None
         is_whole = last is None and view.head.seq == position.seq
         reached = IndexPosition(position.epoch, position.seq, view.head.root if is_whole else b"", last)
-        rows = [_row(key, data) for key, data in items if _is_searchable(key)]
+        rows = [_index_row(key, data) for key, data in items if _is_searchable(key)]
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
     def _index_next_changes(self, position: IndexPosition) -> None:
@@ -141,7 +141,7 @@ class IndexUpdater:
             if data is None:
                 gone.append(key)
             else:
-                rows.append(_row(key, data))
+                rows.append(_index_row(key, data))
         position = IndexPosition(self._repository.epoch, *reached)
         self._worker.call("put", rows, gone, None, msgspec.msgpack.encode(position))
 
@@ -208,7 +208,7 @@ def _is_searchable(key: bytes) -> bool:
     return not key.startswith(HIDDEN_PREFIX) and not is_system_key(key)
 
 
-def _row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
+def _index_row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
     """Return the row of a path for `search.index.Index.put`."""
     version = visible_versions(decode_entry(data)).winner
     kind = _kind_of(key, version)
