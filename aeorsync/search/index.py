@@ -17,7 +17,7 @@ from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
 from aeorsync.search.words import fold, name_tokens, separate_words
 
-HEAD: Final = 2000
+HEAD_CHARS: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
 _CLEANUP_BATCH: Final = 200
 """The number of texts examined in one call of `Index.tidy`."""
@@ -107,11 +107,11 @@ class Index:
         except Exception as error:  # noqa: BLE001  # each library raises its own types
             self.fail(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
             return
-        rest = self._compress(found[HEAD:].encode("utf-8", "replace")) if found[HEAD:] else None
+        rest = self._compress(found[HEAD_CHARS:].encode("utf-8", "replace")) if found[HEAD_CHARS:] else None
         with self._transaction():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = NULL, head = ?, rest = ? WHERE id = ?",
-                (ExtractionState.READ, found[:HEAD].encode("utf-8", "replace").decode(), rest, text),
+                (ExtractionState.READ, found[:HEAD_CHARS].encode("utf-8", "replace").decode(), rest, text),
             )
             if found.strip():
                 self._db.execute(

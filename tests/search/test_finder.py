@@ -11,7 +11,7 @@ from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, from_key, parse, to_key
 from aeorsync.search import finder
 from aeorsync.search.finder import FoundIn, SearchCursor, path_hints
-from aeorsync.search.index import HEAD
+from aeorsync.search.index import HEAD_CHARS
 from aeorsync.search.words import name_tokens
 from tests.search.conftest import Kept
 from tests.support.repositories import put
@@ -137,7 +137,7 @@ def test_all_query_strategies_return_the_same_texts(
 ) -> None:
     monkeypatch.setattr(finder, "_MAX_MISSES", patience)
     monkeypatch.setattr(finder, "_LONG", long)
-    filling = "x " * (HEAD // 2 - 3)
+    filling = "x " * (HEAD_CHARS // 2 - 3)
     texts = {
         "beginning": f"annual {filling}",
         "cut": f"{filling}annually",
