@@ -6,7 +6,7 @@ from io import BytesIO
 from typing import Final
 
 from aeorsync.search.decoding import decode, mail_text, html_text
-from aeorsync.search.kinds import MAX_PLAIN, Kind
+from aeorsync.search.kinds import MAX_PLAIN, ExtractorKind
 from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
 from aeorsync.search.words import normalize_text
 
@@ -20,7 +20,7 @@ _TERMINAL_ESCAPES: Final = re.compile("\x1b\\[[0-9;]*[mK]")
 """Terminal escape codes, which directly precede words in log files."""
 
 
-def read_text(kind: Kind, data: bytes) -> str:
+def read_text(kind: ExtractorKind, data: bytes) -> str:
     """Return the start of a file's text, normalized, or an empty string if it has none.
 
     Raises `Exception` if the file is damaged or encrypted. Each library has its own exception
@@ -94,7 +94,7 @@ def _extract_pdf(data: bytes) -> Iterator[str]:
             page.close()
 
 
-_READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
+_READERS: Final[dict[ExtractorKind, Callable[[bytes], Iterator[str]]]] = {
     "text": _extract_plain_text,
     "page": _extract_html,
     "mail": mail_text,

@@ -177,7 +177,7 @@ class IndexUpdater:
             return self._send_to_indexer(wanted, kind, version.content)
         return 0
 
-    def _send_to_indexer(self, wanted: PendingText, kind: kinds.Kind, content: Content) -> int:
+    def _send_to_indexer(self, wanted: PendingText, kind: kinds.ExtractorKind, content: Content) -> int:
         size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
         work_s = min(WORK_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
@@ -215,12 +215,12 @@ def _index_row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
     return key, b"" if kind is None else _text_hash(version, kind)
 
 
-def _kind_of(key: bytes, version: Version) -> kinds.Kind | None:
+def _kind_of(key: bytes, version: Version) -> kinds.ExtractorKind | None:
     if version.kind != Kind.FILE or not version.content.size:
         return None
     return kinds.kind_of(key.rpartition(b"\0")[2].decode(), version.media_type)
 
 
-def _text_hash(version: Version, kind: kinds.Kind) -> bytes:
+def _text_hash(version: Version, kind: kinds.ExtractorKind) -> bytes:
     """Return the key shared by files with identical text: content hash plus extractor kind."""
     return version.content.hash + kind.encode()

@@ -14,7 +14,7 @@ import zstandard
 
 from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, full_text
 from aeorsync.search.extract import read_text
-from aeorsync.search.kinds import KINDS, Kind, missing
+from aeorsync.search.kinds import KINDS, ExtractorKind, missing
 from aeorsync.search.words import fold, name_tokens, separate_words
 
 HEAD_CHARS: Final = 2000
@@ -96,7 +96,7 @@ class Index:
         """Buffer the bytes of a file at an offset, for `read`."""
         self._taken[at:] = piece
 
-    def read(self, text: int, kind: Kind) -> None:
+    def read(self, text: int, kind: ExtractorKind) -> None:
         """Extract and index the text of the buffered file, or record the failure."""
         data, self._taken = bytes(self._taken), bytearray()
         try:

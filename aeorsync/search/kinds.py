@@ -19,8 +19,8 @@ from typing import Final, Literal, get_args
 
 from aeorsync.wire.limits import MIB
 
-Kind = Literal["text", "page", "mail", "office", "document", "sheet", "pdf"]
-KINDS: Final = get_args(Kind)
+ExtractorKind = Literal["text", "page", "mail", "office", "document", "sheet", "pdf"]
+KINDS: Final = get_args(ExtractorKind)
 
 MAX_PLAIN: Final = 4 * MIB
 """The number of bytes read from a file whose format allows reading only the start."""
@@ -30,8 +30,8 @@ TRUNCATABLE_KINDS: Final = {"text", "page", "mail"}
 """Kinds whose text can be extracted from just the start of the file."""
 HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
 """Whether code page detection is available."""
-_LIBRARIES: Final[dict[Kind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
-_KIND_BY_EXTENSION: Final[dict[str, Kind]] = {
+_LIBRARIES: Final[dict[ExtractorKind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
+_KIND_BY_EXTENSION: Final[dict[str, ExtractorKind]] = {
     **dict.fromkeys(("htm", "html", "xhtml"), "page"),
     **dict.fromkeys(
         ("docx", "docm", "dotx", "pptx", "pptm", "ppsx", "odt", "ott", "odp"), "office"
@@ -46,7 +46,7 @@ _UNMARKED: Final = re.compile(
     "|ps1|reg|rst?|sql|srt|sub|trace|vbs?"
 )
 """Extensions of text files whose media type shows only that they are not UTF-8."""
-_TYPES: Final[dict[str, Kind]] = {
+_TYPES: Final[dict[str, ExtractorKind]] = {
     "text/html": "page",
     "application/xhtml+xml": "page",
     "application/pdf": "pdf",
@@ -61,7 +61,7 @@ _TEXTS: Final = re.compile(
 )
 
 
-def kind_of(name: str, media_type: str) -> Kind | None:
+def kind_of(name: str, media_type: str) -> ExtractorKind | None:
     """Return the extractor kind for a file, or None if the file has no text."""
     stem, _, ending = name.lower().rpartition(".")
     if stem and ending in _KIND_BY_EXTENSION:
@@ -74,11 +74,11 @@ def kind_of(name: str, media_type: str) -> Kind | None:
     return "text" if _TEXTS.fullmatch(media) else None
 
 
-def max_bytes(kind: Kind) -> int:
+def max_bytes(kind: ExtractorKind) -> int:
     """Return the maximum number of bytes read from a file of this kind."""
     return MAX_PLAIN if kind in TRUNCATABLE_KINDS else MAX_WHOLE
 
 
-def missing() -> list[Kind]:
+def missing() -> list[ExtractorKind]:
     """Return the kinds that need a library which is not installed."""
     return [kind for kind, name in _LIBRARIES.items() if find_spec(name) is None]

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.search import decoding, kinds
 from aeorsync.search.extract import MAX_TEXT, read_text
-from aeorsync.search.kinds import Kind, kind_of
+from aeorsync.search.kinds import ExtractorKind, kind_of
 from tests.search import samples
 
 
@@ -198,7 +198,7 @@ def test_rtf_is_read_in_the_code_pages_of_its_fonts(body: bytes, text: str) -> N
     assert read_text("document", rb"{\rtf1\ansicpg1252%b%b}" % (fonts, body)) == text
 
 
-SAVED: dict[str, tuple[Kind, bytes]] = {
+SAVED: dict[str, tuple[ExtractorKind, bytes]] = {
     "pdf": ("pdf", samples.pdf("a word")),
     "text box": ("office", samples.odt("<text-box><text:p>a</text:p></text-box>word")),
     "Word Online": ("office", samples.archive(**{"word/document2.xml": "<p><t>a word</t></p>"})),
