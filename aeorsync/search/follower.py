@@ -218,7 +218,7 @@ def _index_row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
 def _kind_of(key: bytes, version: Version) -> kinds.ExtractorKind | None:
     if version.kind != Kind.FILE or not version.content.size:
         return None
-    return kinds.kind_of(key.rpartition(b"\0")[2].decode(), version.media_type)
+    return kinds.extractor_for(key.rpartition(b"\0")[2].decode(), version.media_type)
 
 
 def _text_hash(version: Version, kind: kinds.ExtractorKind) -> bytes:

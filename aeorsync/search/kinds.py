@@ -61,7 +61,7 @@ _TEXTS: Final = re.compile(
 )
 
 
-def kind_of(name: str, media_type: str) -> ExtractorKind | None:
+def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
     """Return the extractor kind for a file, or None if the file has no text."""
     stem, _, ending = name.lower().rpartition(".")
     if stem and ending in _KIND_BY_EXTENSION:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from aeorsync.core.private import layout
-from aeorsync.search.kinds import kind_of
+from aeorsync.search.kinds import extractor_for
 from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK, Dav, dav
@@ -265,4 +265,4 @@ def test_search_finds_the_marker_file_and_refuses_to_search_the_store(node: Sear
         reply = node("GET", "/search", params={"q": "pepper", "in": folder})
         assert reply.status_code == 400, folder
         assert reply.json()["error"] == f"{ROOT} is private: nodes cannot search it"
-    assert kind_of("pepperAAA", layout.SEALED_TYPE) is None, "ciphertext is not read for the index"
+    assert extractor_for("pepperAAA", layout.SEALED_TYPE) is None, "ciphertext is not read for the index"

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.search import decoding, kinds
 from aeorsync.search.extract import MAX_TEXT, read_text
-from aeorsync.search.kinds import ExtractorKind, kind_of
+from aeorsync.search.kinds import ExtractorKind, extractor_for
 from tests.search import samples
 
 
@@ -37,7 +37,7 @@ from tests.search import samples
 def test_file_kind_is_detected_from_name_and_media_type(
     name: str, media: str, kind: str | None
 ) -> None:
-    assert kind_of(name, media) == kind
+    assert extractor_for(name, media) == kind
 
 
 def test_a_document_has_its_paragraphs_and_notes_with_whole_words() -> None:
