@@ -169,7 +169,7 @@ class IndexUpdater:
         if version is None or kind is None or _text_hash(version, kind) != wanted.hash:
             if view.head.seq == seq:  # else the next step finds the change in the feed
                 self._postpone(wanted)
-        elif kind in kinds.missing():
+        elif kind in kinds.unavailable_extractors():
             self._worker.call("fail", wanted.text, kind, ExtractionState.LIBRARY)
         elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
             self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")

@@ -14,7 +14,7 @@ import zstandard
 
 from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, full_text
 from aeorsync.search.extract import read_text
-from aeorsync.search.kinds import KINDS, ExtractorKind, missing
+from aeorsync.search.kinds import KINDS, ExtractorKind, unavailable_extractors
 from aeorsync.search.words import fold, name_tokens, separate_words
 
 HEAD_CHARS: Final = 2000
@@ -42,7 +42,7 @@ class Index:
         self._taken = bytearray()
         self._compress = zstandard.ZstdCompressor(3).compress
         with self._transaction():
-            for kind in set(KINDS) - set(missing()):
+            for kind in set(KINDS) - set(unavailable_extractors()):
                 self._db.execute(
                     "UPDATE texts SET state = ?, reason = NULL WHERE state = ? AND reason = ?",
                     (ExtractionState.WAITING, ExtractionState.LIBRARY, kind),

@@ -79,6 +79,6 @@ def max_bytes(kind: ExtractorKind) -> int:
     return MAX_PLAIN if kind in TRUNCATABLE_KINDS else MAX_WHOLE
 
 
-def missing() -> list[ExtractorKind]:
+def unavailable_extractors() -> list[ExtractorKind]:
     """Return the kinds that need a library which is not installed."""
     return [kind for kind, name in _LIBRARIES.items() if find_spec(name) is None]

@@ -161,9 +161,9 @@ def test_entity_expansion_is_limited() -> None:
 
 
 def test_kinds_with_missing_libraries_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert kinds.missing() == []
+    assert kinds.unavailable_extractors() == []
     monkeypatch.setattr(kinds, "find_spec", lambda _: None)
-    assert kinds.missing() == ["pdf", "sheet"]
+    assert kinds.unavailable_extractors() == ["pdf", "sheet"]
 
 
 @pytest.mark.parametrize("name", ["report.doc", "report.rtf"])

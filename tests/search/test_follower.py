@@ -178,7 +178,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
 def test_pdfs_are_read_once_their_library_is_there(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(follower.kinds, "missing", lambda: ["pdf"])
+    monkeypatch.setattr(follower.kinds, "unavailable_extractors", lambda: ["pdf"])
     kept.take_in({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
