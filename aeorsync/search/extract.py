@@ -6,7 +6,7 @@ from io import BytesIO
 from typing import Final
 
 from aeorsync.search.decoding import decode, mail_text, html_text
-from aeorsync.search.kinds import MAX_PLAIN, ExtractorKind
+from aeorsync.search.kinds import MAX_PREFIX_BYTES, ExtractorKind
 from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
 from aeorsync.search.words import normalize_text
 
@@ -48,11 +48,11 @@ def _extract_document(data: bytes) -> Iterator[str]:
     if head.startswith("{\\rtf"):
         return rich_text(data)
     if head.startswith("mime-version:"):
-        return mail_text(data[:MAX_PLAIN])
+        return mail_text(data[:MAX_PREFIX_BYTES])
     if not head:
         text = "its format is unknown"
         raise ValueError(text)
-    return (_extract_html if head.startswith("<") else _extract_plain_text)(data[:MAX_PLAIN])
+    return (_extract_html if head.startswith("<") else _extract_plain_text)(data[:MAX_PREFIX_BYTES])
 
 
 def _join_truncated(parts: Iterable[str]) -> str:

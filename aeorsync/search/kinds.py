@@ -22,7 +22,7 @@ from aeorsync.wire.limits import MIB
 ExtractorKind = Literal["text", "page", "mail", "office", "document", "sheet", "pdf"]
 KINDS: Final = get_args(ExtractorKind)
 
-MAX_PLAIN: Final = 4 * MIB
+MAX_PREFIX_BYTES: Final = 4 * MIB
 """The number of bytes read from a file whose format allows reading only the start."""
 MAX_WHOLE: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
@@ -76,7 +76,7 @@ def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
 
 def max_bytes(kind: ExtractorKind) -> int:
     """Return the maximum number of bytes read from a file of this kind."""
-    return MAX_PLAIN if kind in TRUNCATABLE_KINDS else MAX_WHOLE
+    return MAX_PREFIX_BYTES if kind in TRUNCATABLE_KINDS else MAX_WHOLE
 
 
 def unavailable_extractors() -> list[ExtractorKind]:
