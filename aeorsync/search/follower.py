@@ -172,7 +172,7 @@ class IndexUpdater:
         elif kind in kinds.unavailable_extractors():
             self._worker.call("fail", wanted.text, kind, ExtractionState.LIBRARY)
         elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
-            self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")
+            self._worker.call("fail", wanted.text, f"over {kinds.MAX_FILE_BYTES // MIB} MiB")
         else:
             return self._send_to_indexer(wanted, kind, version.content)
         return 0

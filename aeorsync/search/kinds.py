@@ -24,7 +24,7 @@ KINDS: Final = get_args(ExtractorKind)
 
 MAX_PREFIX_BYTES: Final = 4 * MIB
 """The number of bytes read from a file whose format allows reading only the start."""
-MAX_WHOLE: Final = 64 * MIB
+MAX_FILE_BYTES: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
 TRUNCATABLE_KINDS: Final = {"text", "page", "mail"}
 """Kinds whose text can be extracted from just the start of the file."""
@@ -76,7 +76,7 @@ def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
 
 def max_bytes(kind: ExtractorKind) -> int:
     """Return the maximum number of bytes read from a file of this kind."""
-    return MAX_PREFIX_BYTES if kind in TRUNCATABLE_KINDS else MAX_WHOLE
+    return MAX_PREFIX_BYTES if kind in TRUNCATABLE_KINDS else MAX_FILE_BYTES
 
 
 def unavailable_extractors() -> list[ExtractorKind]:

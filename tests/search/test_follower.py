@@ -168,7 +168,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = samples.pdf("text")
-    monkeypatch.setattr(follower.kinds, "MAX_WHOLE", len(whole) - 1)
+    monkeypatch.setattr(follower.kinds, "MAX_FILE_BYTES", len(whole) - 1)
     kept.take_in({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
     assert kept.follower.counts == Counts(entries=3, texts=3, failed=2)
     assert kept.find("broken") == ["/broken.docx"]
