@@ -21,7 +21,7 @@ from email.policy import Compat32
 from html import unescape
 from typing import Final
 
-from aeorsync.search.kinds import HAS_GUESSES
+from aeorsync.search.kinds import CAN_DETECT_CODE_PAGES
 
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -137,7 +137,7 @@ def _declared_codec(declared: str | None) -> str | None:
 
 def _detect_code_page(data: bytes) -> str:
     first = _BEYOND_ASCII.search(data)
-    if first is None or not HAS_GUESSES:
+    if first is None or not CAN_DETECT_CODE_PAGES:
         return _DEFAULT_CODE_PAGE
     from charset_normalizer import from_bytes  # noqa: PLC0415  # most texts do not need it
 

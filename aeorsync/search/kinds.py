@@ -28,7 +28,7 @@ MAX_FILE_BYTES: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
 TRUNCATABLE_KINDS: Final = {"text", "page", "mail"}
 """Kinds whose text can be extracted from just the start of the file."""
-HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
+CAN_DETECT_CODE_PAGES: Final = find_spec("charset_normalizer") is not None
 """Whether code page detection is available."""
 _LIBRARIES: Final[dict[ExtractorKind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
 _KIND_BY_EXTENSION: Final[dict[str, ExtractorKind]] = {

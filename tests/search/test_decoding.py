@@ -48,7 +48,7 @@ def test_legacy_code_pages_are_detected_from_the_content(encoding: str, text: st
 def test_legacy_text_falls_back_to_cp1252_without_the_detection_library(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(decoding, "HAS_GUESSES", False)
+    monkeypatch.setattr(decoding, "CAN_DETECT_CODE_PAGES", False)
     assert decode(TEXT.encode("cp1252")) == TEXT
 
 
