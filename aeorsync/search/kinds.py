@@ -41,7 +41,7 @@ _KIND_BY_EXTENSION: Final[dict[str, ExtractorKind]] = {
     **dict.fromkeys(("eml", "mht", "mhtml"), "mail"),
     "pdf": "pdf",
 }
-_UNMARKED: Final = re.compile(
+_TEXT_EXTENSIONS: Final = re.compile(
     "asc|ba[st]|cfg|cmd|cn?f|conf|cpp|cs|err|go|in[fi]|java|li?st|log|nfo|out|pas|php|properties"
     "|ps1|reg|rst?|sql|srt|sub|trace|vbs?"
 )
@@ -69,7 +69,7 @@ def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
     media = media_type.partition(";")[0].strip().lower()
     if media in _TYPES:
         return _TYPES[media]
-    if stem and _UNMARKED.fullmatch(ending) and media == "application/octet-stream":
+    if stem and _TEXT_EXTENSIONS.fullmatch(ending) and media == "application/octet-stream":
         return "text"
     return "text" if _TEXTS.fullmatch(media) else None
 
