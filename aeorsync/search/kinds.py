@@ -54,7 +54,7 @@ _TYPES: Final[dict[str, ExtractorKind]] = {
     "text/rtf": "document",
     "message/rfc822": "mail",
 }
-_TEXTS: Final = re.compile(
+_TEXT_MEDIA_TYPES: Final = re.compile(
     r"text/.*|.*\+(?:xml|json)"
     r"|application/(?:json|javascript|xml|yaml|toml|sql|n-triples|n-quads|trig"
     r"|x-(?:sh|csh|tcl|httpd-php|tex|latex|texinfo|troff(?:-\w+)?|ndjson))"
@@ -71,7 +71,7 @@ def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
         return _TYPES[media]
     if stem and _TEXT_EXTENSIONS.fullmatch(ending) and media == "application/octet-stream":
         return "text"
-    return "text" if _TEXTS.fullmatch(media) else None
+    return "text" if _TEXT_MEDIA_TYPES.fullmatch(media) else None
 
 
 def max_bytes(kind: ExtractorKind) -> int:
