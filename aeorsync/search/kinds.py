@@ -46,7 +46,7 @@ _TEXT_EXTENSIONS: Final = re.compile(
     "|ps1|reg|rst?|sql|srt|sub|trace|vbs?"
 )
 """Extensions of text files whose media type shows only that they are not UTF-8."""
-_TYPES: Final[dict[str, ExtractorKind]] = {
+_KIND_BY_MEDIA_TYPE: Final[dict[str, ExtractorKind]] = {
     "text/html": "page",
     "application/xhtml+xml": "page",
     "application/pdf": "pdf",
@@ -67,8 +67,8 @@ def extractor_for(name: str, media_type: str) -> ExtractorKind | None:
     if stem and ending in _KIND_BY_EXTENSION:
         return _KIND_BY_EXTENSION[ending]
     media = media_type.partition(";")[0].strip().lower()
-    if media in _TYPES:
-        return _TYPES[media]
+    if media in _KIND_BY_MEDIA_TYPE:
+        return _KIND_BY_MEDIA_TYPE[media]
     if stem and _TEXT_EXTENSIONS.fullmatch(ending) and media == "application/octet-stream":
         return "text"
     return "text" if _TEXT_MEDIA_TYPES.fullmatch(media) else None
