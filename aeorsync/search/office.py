@@ -137,7 +137,7 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
     for _, element in iterparse(file):  # noqa: S314
         if (name := _name(element)) in _PARAGRAPHS:
             is_open = element.tag.startswith(_OPEN_TEXT)
-            yield "".join(element.itertext() if is_open else _texts(element)) + "\n"
+            yield "".join(element.itertext() if is_open else _ooxml_paragraph_text(element)) + "\n"
             element.clear()  # also, a paragraph in a text box is not read again with the outer one
         elif name in _GAPS:
             element.text = _GAPS[name]
@@ -147,7 +147,7 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
             element.text = f" {element.text or ''} "
 
 
-def _texts(paragraph: Element) -> Iterator[str]:
+def _ooxml_paragraph_text(paragraph: Element) -> Iterator[str]:
     """Yield the visible text of an Office Open XML paragraph, skipping other elements."""
     for element in paragraph.iter():
         if (name := _name(element)) == "t" or name in _GAPS:
