@@ -135,7 +135,7 @@ def _part_sort_key(part: re.Match[str]) -> tuple[bool, int, bool, str]:
 def _paragraphs(file: IO[bytes]) -> Iterator[str]:
     # ElementTree resolves no external entities, and expat limits entity expansion.
     for _, element in iterparse(file):  # noqa: S314
-        if (name := _name(element)) in _PARAGRAPHS:
+        if (name := _local_tag_name(element)) in _PARAGRAPHS:
             is_open = element.tag.startswith(_OPEN_TEXT)
             yield "".join(element.itertext() if is_open else _ooxml_paragraph_text(element)) + "\n"
             element.clear()  # also, a paragraph in a text box is not read again with the outer one
@@ -150,11 +150,11 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
 def _ooxml_paragraph_text(paragraph: Element) -> Iterator[str]:
     """Yield the visible text of an Office Open XML paragraph, skipping other elements."""
     for element in paragraph.iter():
-        if (name := _name(element)) == "t" or name in _GAPS:
+        if (name := _local_tag_name(element)) == "t" or name in _GAPS:
             yield element.text or ""
 
 
-def _name(element: Element) -> str:
+def _local_tag_name(element: Element) -> str:
     return element.tag.rpartition("}")[2]
 
 
