@@ -184,12 +184,12 @@ class _CompoundFile:
         shift, first_entry, first_small, more = struct.unpack_from("<30xH16xI8xI4xI", data)
         self._size = 1 << min(max(shift, 9), 12)
         self._data = data[self._size :]
-        sectors, max_sectors = _numbers(data[76:512]), len(self._data) // self._size + 1
+        sectors, max_sectors = _unpack_uint32s(data[76:512]), len(self._data) // self._size + 1
         while more < _LAST and len(sectors) < max_sectors:
-            *further, more = _numbers(self._sector(more)) or [_LAST]
+            *further, more = _unpack_uint32s(self._sector(more)) or [_LAST]
             sectors += further
-        self._table = _numbers(b"".join(map(self._sector, sectors[:max_sectors])))
-        self._small_table = _numbers(self._read_large_stream(first_small))
+        self._table = _unpack_uint32s(b"".join(map(self._sector, sectors[:max_sectors])))
+        self._small_table = _unpack_uint32s(self._read_large_stream(first_small))
         entries = list(_ENTRY.iter_unpack(self._read_large_stream(first_entry)))
         *_, top, first, _ = entries[0]
         self._small = self._read_large_stream(first)
@@ -217,7 +217,7 @@ class _CompoundFile:
         return _read_sector_chain(self._data, self._size, self._table, first)
 
 
-def _numbers(data: bytes) -> list[int]:
+def _unpack_uint32s(data: bytes) -> list[int]:
     return list(struct.unpack_from(f"<{len(data) // 4}I", data))
 
 
