@@ -166,7 +166,7 @@ def old_office_text(data: bytes) -> Iterator[str]:
     """
     file = _CompoundFile(data)
     if document := file.stream("WordDocument"):
-        yield _CODE.sub("", "".join(_pieces(file, document))).translate(_CONTROLS)
+        yield _CODE.sub("", "".join(_word_document_text(file, document))).translate(_CONTROLS)
     elif slides := file.stream("PowerPoint Document"):
         if file.stream("Current User")[12:16] == _PASSWORD:
             text = "it has a password"
@@ -230,7 +230,7 @@ def _read_sector_chain(data: bytes, size: int, table: Sequence[int], number: int
     return b"".join(sectors)
 
 
-def _pieces(file: _CompoundFile, document: bytes) -> Iterator[str]:
+def _word_document_text(file: _CompoundFile, document: bytes) -> Iterator[str]:
     """Yield the pieces of a document in their order: the body, notes, headers and text boxes."""
     version, flags = struct.unpack_from("<2xH6xH", document)
     if version < _WORD_97 or flags & _ENCRYPTED:
