@@ -171,7 +171,7 @@ def old_office_text(data: bytes) -> Iterator[str]:
         if file.stream("Current User")[12:16] == _PASSWORD:
             text = "it has a password"
             raise ValueError(text)
-        yield from _slides(slides)
+        yield from _powerpoint_text(slides)
     else:
         text = "it contains neither a document nor slides"
         raise ValueError(text)
@@ -254,7 +254,7 @@ def _word_document_text(file: _CompoundFile, document: bytes) -> Iterator[str]:
             yield document[offset : offset + 2 * length].decode("utf-16-le", "replace")
 
 
-def _slides(records: bytes) -> Iterator[str]:
+def _powerpoint_text(records: bytes) -> Iterator[str]:
     """Yield the text of slides and notes, skipping the slide masters."""
     at = 0
     while at + _RECORD.size <= len(records):
