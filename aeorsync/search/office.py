@@ -269,7 +269,7 @@ def _powerpoint_text(records: bytes) -> Iterator[str]:
 
 
 @dataclass(slots=True)
-class _Group:
+class _RtfGroup:
     """The RTF state that applies until the group's closing brace."""
 
     is_seen: bool = True  # whether its text is shown
@@ -307,8 +307,8 @@ class _RtfReader:
     def __init__(self) -> None:
         self.at = 0  # where the next token is looked for
         self.line: list[str] = []  # the text since the last `end_line`
-        self._group = _Group(is_seen=False)
-        self._outer: list[_Group] = []
+        self._group = _RtfGroup(is_seen=False)
+        self._outer: list[_RtfGroup] = []
         self._pages: dict[int | None, int] = {None: 1252}
         self._usual_font: int | None = None
         self._bytes = bytearray()
