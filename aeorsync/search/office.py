@@ -293,7 +293,7 @@ def rich_text(data: bytes) -> Iterator[str]:
     yield reader.end_line()
 
 
-def _in_utf_8(data: bytes) -> str | None:
+def _as_utf_8(data: bytes) -> str | None:
     """Decode non-ASCII UTF-8, which scripts write regardless of the font, or return None."""
     try:
         return None if data.isascii() else data.translate(None, b"\r\n").decode()
@@ -323,7 +323,7 @@ class _RtfReader:
     def handle_token(self, found: re.Match[bytes]) -> None:
         """Process the next token."""
         self.at = found.end()
-        if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
+        if found["text"] and not self._skipped and (text := _as_utf_8(found["text"])):
             self._emit(text)
         elif found["text"]:
             self._buffer_bytes(found["text"].translate(None, b"\r\n"))
