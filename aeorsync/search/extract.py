@@ -7,7 +7,7 @@ from typing import Final
 
 from aeorsync.search.decoding import decode, mail_text, html_text
 from aeorsync.search.kinds import MAX_PREFIX_BYTES, ExtractorKind
-from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
+from aeorsync.search.office import COMPOUND, office_text, old_office_text, rtf_text
 from aeorsync.search.words import normalize_text
 
 MAX_TEXT: Final = 1_000_000
@@ -46,7 +46,7 @@ def _extract_document(data: bytes) -> Iterator[str]:
         return office_text(data)
     head = (decode(data[:_HEAD]) or "").lstrip().lower()
     if head.startswith("{\\rtf"):
-        return rich_text(data)
+        return rtf_text(data)
     if head.startswith("mime-version:"):
         return mail_text(data[:MAX_PREFIX_BYTES])
     if not head:

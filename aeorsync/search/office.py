@@ -278,7 +278,7 @@ class _RtfGroup:
     spare: int = 1  # fallback characters that follow a Unicode escape
 
 
-def rich_text(data: bytes) -> Iterator[str]:
+def rtf_text(data: bytes) -> Iterator[str]:
     """Yield the text of an RTF file, line by line.
 
     Raises `ValueError` if its groups are nested too deeply.

@@ -1648,7 +1648,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "text of an RTF file",
-        lambda data: "".join(office.rich_text(data)),
+        lambda data: "".join(office.rtf_text(data)),
         [rb"{\rtf1{\fonttbl{\f1\fcharset204 A;}}\f1\'cf\u233?\bin1 x\par{\*\a b}}"],
         ("search.office:_RtfReader.take", "search.office:_RtfReader._emit"),
         errors=(ValueError,),
