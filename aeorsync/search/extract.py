@@ -7,7 +7,7 @@ from typing import Final
 
 from aeorsync.search.decoding import decode, mail_text, html_text
 from aeorsync.search.kinds import MAX_PREFIX_BYTES, ExtractorKind
-from aeorsync.search.office import COMPOUND, office_text, old_office_text, rtf_text
+from aeorsync.search.office import COMPOUND_SIGNATURE, office_text, old_office_text, rtf_text
 from aeorsync.search.words import normalize_text
 
 MAX_TEXT: Final = 1_000_000
@@ -40,7 +40,7 @@ def _extract_html(data: bytes) -> Iterator[str]:
 
 def _extract_document(data: bytes) -> Iterator[str]:
     """Read a doc, rtf or ppt file by its content, since such files often hold other formats."""
-    if data.startswith(COMPOUND):
+    if data.startswith(COMPOUND_SIGNATURE):
         return old_office_text(data)
     if data.startswith(b"PK"):
         return office_text(data)
@@ -68,7 +68,7 @@ def _join_truncated(parts: Iterable[str]) -> str:
 def _extract_spreadsheet(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # optional dependency
 
-    if not data.startswith((COMPOUND, b"PK")):  # banks and shops export HTML or text as sheets
+    if not data.startswith((COMPOUND_SIGNATURE, b"PK")):  # banks and shops export HTML or text as sheets
         yield from _extract_document(data)
         return
     book = CalamineWorkbook.from_filelike(BytesIO(data))

@@ -40,7 +40,7 @@ _IMAGE_TEXT_ELEMENTS: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in 
 """Image titles and descriptions, which also interrupt a line but are indexed."""
 
 
-COMPOUND: Final = bytes.fromhex("d0cf11e0a1b11ae1")
+COMPOUND_SIGNATURE: Final = bytes.fromhex("d0cf11e0a1b11ae1")
 """The signature of a compound file."""
 _LAST: Final = 0xFFFFFFFA
 """Sector and entry numbers above this value mark the end of a chain."""
