@@ -85,7 +85,7 @@ _HIDDEN_GROUPS: Final = frozenset(
 """Groups without visible text. Groups that start with a star are hidden too, except
 `_VISIBLE_GROUPS`."""
 _VISIBLE_GROUPS: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
-_SIGNS: Final = {
+_RTF_SYMBOLS: Final = {
     **dict.fromkeys((b"par", b"line", b"row", b"page", b"sect", b"\n", b"\r"), "\n"),
     **dict.fromkeys((b"tab", b"cell", b"nestcell", b"~", b"emspace", b"enspace", b"bullet"), " "),
     **dict.fromkeys((b"emdash", b"endash", b"_"), "-"),
@@ -357,8 +357,8 @@ class _RtfReader:
             group.is_seen = True
         elif word in _HIDDEN_GROUPS or word == b"*":
             group.is_seen = False
-        if word in _SIGNS:
-            self._emit(_SIGNS[word])
+        if word in _RTF_SYMBOLS:
+            self._emit(_RTF_SYMBOLS[word])
         elif word == b"u":
             self._emit(chr(number & 0xFFFF))
             self._skipped = group.spare
