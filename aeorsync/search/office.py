@@ -93,7 +93,7 @@ _RTF_SYMBOLS: Final = {
     **dict.fromkeys((b"ldblquote", b"rdblquote"), '"'),
     **dict.fromkeys(_VISIBLE_GROUPS, " "),
 }
-_PAGES: Final = {
+_CODE_PAGE_BY_CHARSET: Final = {
     77: 10000,
     128: 932,
     129: 949,
@@ -382,8 +382,8 @@ class _RtfReader:
                 group.is_deleted = bool(number)
             case b"ansicpg":
                 self._pages[None] = number
-            case b"fcharset" if number in _PAGES:
-                self._pages[group.font] = _PAGES[number]
+            case b"fcharset" if number in _CODE_PAGE_BY_CHARSET:
+                self._pages[group.font] = _CODE_PAGE_BY_CHARSET[number]
 
     def _buffer_bytes(self, data: bytes) -> None:
         """Buffer bytes for decoding: a two-byte character may have only one byte in hex."""
