@@ -26,7 +26,7 @@ from aeorsync.search.index import Index
 from aeorsync.search.worker import LENGTH, frame
 from aeorsync.wire.limits import GIB
 
-MEMORY: Final = GIB
+MEMORY_LIMIT: Final = GIB
 """The memory limit of the process, in bytes."""
 NICE: Final = 10
 """Gives a tenth of the CPU share of other programs. The lowest priority would starve the indexer
@@ -53,7 +53,7 @@ def main() -> None:
 def _limit_resources() -> None:
     """Set resource limits and lower the priority, as far as the system allows."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node handles Ctrl-C and stops this process
-    lower_limit(resource.RLIMIT_AS, MEMORY)
+    lower_limit(resource.RLIMIT_AS, MEMORY_LIMIT)
     lower_limit(resource.RLIMIT_CORE, 0)
     with suppress(OSError):  # a service may forbid it
         os.nice(NICE)
