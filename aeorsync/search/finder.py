@@ -33,7 +33,7 @@ from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.search.database import full_text
 from aeorsync.search.ranking import (
     Snippet,
-    has_all,
+    has_all_words,
     name_score,
     name_snippet,
     text_score,
@@ -204,9 +204,9 @@ class Finder:
         if head is None:
             return False
         # The last word of the head may continue in the rest.
-        if has_all(head[: head.rfind(" ") + 1], self._in_texts):
+        if has_all_words(head[: head.rfind(" ") + 1], self._in_texts):
             return True
-        return None if (more or 0) > _LONG else has_all(self._load_text(text), self._in_texts)
+        return None if (more or 0) > _LONG else has_all_words(self._load_text(text), self._in_texts)
 
     def _content_match(self, key: bytes, text: int) -> SearchMatch:
         [[head]] = self._index.execute("SELECT head FROM texts WHERE id = ?", (text,))

@@ -63,7 +63,7 @@ def text_score(head: str, patterns: Sequence[re.Pattern[str]]) -> float:
     return round(_TEXT * sum((1 + n) / (3 + n) for n in counts) / len(counts), 3)
 
 
-def has_all(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
+def has_all_words(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
     """Whether a text has all words."""
     folded = fold(text)
     return all(pattern.search(folded) for pattern in patterns)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from aeorsync.errors import BadRequestError
 from aeorsync.search.ranking import (
     MAX_SNIPPET_CHARS,
-    has_all,
+    has_all_words,
     name_score,
     name_snippet,
     text_score,
@@ -111,4 +111,4 @@ def test_a_text_has_the_words_that_the_index_finds_in_it(text: str, asked: str) 
     query = " AND ".join(word.text_query() for word in words)
     found = index.execute("SELECT 1 FROM words WHERE words MATCH ?", (query,)).fetchall()
     index.close()
-    assert bool(found) == has_all(kept, [word.text_pattern() for word in words])
+    assert bool(found) == has_all_words(kept, [word.text_pattern() for word in words])
