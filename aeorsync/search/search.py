@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 CATCH_UP_TIMEOUT_S: Final = 0.3
 """Seconds that a search waits for the latest changes to be indexed."""
-FIRST_S: Final = 2.0
+FIRST_SEARCH_TIMEOUT_S: Final = 2.0
 """The wait for the first search, which creates the index. It suffices to index a small tree."""
 BUSY: Final = 50.0
 """The pause after a step under heavy write load, as a multiple of the step's duration."""
@@ -121,7 +121,7 @@ class Search:
         """
         timeout_s = CATCH_UP_TIMEOUT_S
         if not await bridge.run(self._path.exists):
-            timeout_s, self._indexed_seq = FIRST_S, -1
+            timeout_s, self._indexed_seq = FIRST_SEARCH_TIMEOUT_S, -1
             self._wanted.set()
             if self._listener is not None:  # the index file was deleted
                 self._listener.wake()
