@@ -31,7 +31,7 @@ MEMORY_LIMIT: Final = GIB
 NICE: Final = 10
 """Gives a tenth of the CPU share of other programs. The lowest priority would starve the indexer
 on a busy machine, where users also search. While clients write, the node rarely calls the indexer
-anyway (`search.search.BUSY`)."""
+anyway (`search.search.BUSY_PAUSE_FACTOR`)."""
 
 
 def main() -> None:

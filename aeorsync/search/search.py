@@ -31,7 +31,7 @@ CATCH_UP_TIMEOUT_S: Final = 0.3
 """Seconds that a search waits for the latest changes to be indexed."""
 FIRST_SEARCH_TIMEOUT_S: Final = 2.0
 """The wait for the first search, which creates the index. It suffices to index a small tree."""
-BUSY: Final = 50.0
+BUSY_PAUSE_FACTOR: Final = 50.0
 """The pause after a step under heavy write load, as a multiple of the step's duration."""
 _LIGHT_LOAD_CHANGES_PER_S: Final = 20
 """The highest rate of changes per second that counts as light load."""
@@ -214,7 +214,7 @@ class Search:
         if has_more:
             changes = self._repository.head.seq - before
             is_busy = self._repository.waiting or changes > _LIGHT_LOAD_CHANGES_PER_S * took
-            await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY) if is_busy else 0)
+            await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY_PAUSE_FACTOR) if is_busy else 0)
         return has_more
 
     async def _wait_for_changes(self, news: Listener[Committed]) -> None:
