@@ -80,7 +80,7 @@ class SearchState(msgspec.Struct, frozen=True):
     problem: str | None = None
 
 
-class Search:
+class SearchService:
     """Searches the files of one node. Use it from a single event loop."""
 
     def __init__(

@@ -36,7 +36,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
-from aeorsync.search.search import Search
+from aeorsync.search.search import SearchService
 from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
@@ -134,10 +134,10 @@ class BackgroundServices:
 
 def open_search(
     settings: Settings, data: OpenedData, bus: Bus[Committed], wall: WallClock
-) -> Search | None:
+) -> SearchService | None:
     """Return the search of a node; if it is switched off, remove the index and return None."""
     if settings.search:
-        return Search(data.repository, bus, wall, settings.data)
+        return SearchService(data.repository, bus, wall, settings.data)
     database.remove(settings.data / database.FILE_NAME)
     return None
 

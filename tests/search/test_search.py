@@ -14,7 +14,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search import search
 from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
-from aeorsync.search.search import Search
+from aeorsync.search.search import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.commit.writer import Committed
@@ -37,10 +37,10 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return found
 
 
-def made(kept: Kept, folder: Path) -> Search:
+def made(kept: Kept, folder: Path) -> SearchService:
     bus: Bus[Committed] = Bus()
     kept.repository.add_commit_listener(bus.publish_threadsafe)
-    return Search(kept.repository, bus, kept.clock, folder)
+    return SearchService(kept.repository, bus, kept.clock, folder)
 
 
 @pytest.mark.parametrize("writes", [0, 50])

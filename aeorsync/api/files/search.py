@@ -45,7 +45,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
-from aeorsync.search.search import Search
+from aeorsync.search.search import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
@@ -165,7 +165,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
     )
 
 
-def _require_search_index(node: Node) -> Search:
+def _require_search_index(node: Node) -> SearchService:
     if node.search is None:
         raise NotFoundError("this node does not search: its setting search is off")
     return node.search
@@ -178,7 +178,7 @@ def _reject_private_folder(node: Node, folder: TreePath) -> None:
 
 
 async def _search_all_nodes(
-    call: Call, index: Search, search_request: SearchRequest
+    call: Call, index: SearchService, search_request: SearchRequest
 ) -> SearchReply:
     """Return the merged results of all nodes as a single page."""
     node = call.node

@@ -31,7 +31,7 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.remote.forwarding import Forwarder
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.search.search import Search
+from aeorsync.search.search import SearchService
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.public_links import LinkUse
@@ -165,7 +165,7 @@ class Node:
     joiner: ClusterJoiner | None = None
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeerDiscovery | None = None
-    search: Search | None = None  # the search index; None if search is disabled
+    search: SearchService | None = None  # the search index; None if search is disabled
     sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
     # Host names by which root callers reached the node over HTTPS.
     seen_hosts: set[str] = field(default_factory=set)

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.search import finder, search
-from aeorsync.search.search import Search
+from aeorsync.search.search import SearchService
 from tests.api.asking import put
 from tests.api.conftest import Browser, running
 from tests.search.conftest import OwnWorker
@@ -23,7 +23,7 @@ class Searcher(Browser):
         self.context = running(folder)
         super().__init__(runner, runner.run(self.context.__aenter__()))
         node = self.here.node
-        found = Search(node.repository, node.bus, node.wall, folder)
+        found = SearchService(node.repository, node.bus, node.wall, folder)
         object.__setattr__(node, "search", found)
         self.task = runner.get_loop().create_task(found.run())
         self.search = found
