@@ -168,7 +168,7 @@ class SearchService:
         """Return the status of the index. Blocking."""
         counts, failures = self._updater.counts, None
         with suppress(UnavailableError):
-            failures = self.read(_failures)
+            failures = self.read(_list_failures)
         is_begun = self._path.exists()
         indexed = self.indexed_fraction if is_begun else 0.0
         return SearchState(
@@ -229,7 +229,7 @@ class SearchService:
             await bridge.run(self._worker.stop)
 
 
-def _failures(index: sqlite3.Connection) -> list[Failure]:
+def _list_failures(index: sqlite3.Connection) -> list[Failure]:
     rows = index.execute(
         "SELECT key, reason FROM texts CROSS JOIN entries ON text = texts.id"
         " WHERE state = ? ORDER BY key LIMIT ?",
