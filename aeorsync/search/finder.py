@@ -39,7 +39,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import Word, at_token, in_token, part_tokens, under_token
+from aeorsync.search.words import SearchTerm, at_token, in_token, part_tokens, under_token
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -81,7 +81,7 @@ SEARCH_FIELDS: Final[tuple[SearchFields, ...]] = get_args(SearchFields)
 class SearchQuery(msgspec.Struct, frozen=True):
     """A search query, with its scope and the caller's permissions."""
 
-    words: tuple[Word, ...]  # all must occur in the name, or all in the text
+    words: tuple[SearchTerm, ...]  # all must occur in the name, or all in the text
     looks: SearchFields  # whether to search names, contents or both
     folder: bytes  # key of the folder to search, or empty for the whole tree
     access: Access  # the caller's permissions, for `path_hints`

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.search.words import Word, fold, fold_name, normalize_text
+from aeorsync.search.words import SearchTerm, fold, fold_name, normalize_text
 
 MAX_SNIPPET_CHARS: Final = 200
 """The maximum length of a snippet, in characters."""
@@ -69,7 +69,7 @@ def has_all_words(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
     return all(pattern.search(folded) for pattern in patterns)
 
 
-def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
+def name_snippet(name: str, words: Sequence[SearchTerm]) -> Snippet:
     """Return a name as a snippet, with the positions of its matches."""
     shown = normalize_text(name)
     patterns = [word.name_pattern() for word in words]

@@ -184,7 +184,7 @@ def at_token(key: bytes) -> str:
     return "at" + blake3(key).hexdigest(5)
 
 
-class Word(msgspec.Struct, frozen=True):
+class SearchTerm(msgspec.Struct, frozen=True):
     """A search term that must occur in a result."""
 
     text: str  # folded, with one space between words
@@ -253,7 +253,7 @@ def _spellings(found: re.Match[str]) -> str:
     return _SPELLINGS[found[0]]
 
 
-def parse_query(text: str) -> tuple[Word, ...]:
+def parse_query(text: str) -> tuple[SearchTerm, ...]:
     """Parse a query such as ``annual "profit and loss" 20*`` into search terms.
 
     Quotes and a trailing star are operators. Everything else is text.
@@ -262,13 +262,13 @@ def parse_query(text: str) -> tuple[Word, ...]:
     """
     if len(text) > MAX_QUERY_CHARS:
         raise BadRequestError(f"q has more than {MAX_QUERY_CHARS} characters")
-    found: dict[Word, None] = {}
+    found: dict[SearchTerm, None] = {}
     for phrase, word in _PARTS.findall(normalize_text(text).translate(_QUOTES)):
         folded = fold_name(phrase or word)
         if folded and phrase:
-            found[Word(folded, "phrase")] = None
+            found[SearchTerm(folded, "phrase")] = None
         elif folded:
-            found[Word(folded, "start" if word.endswith("*") else "word")] = None
+            found[SearchTerm(folded, "start" if word.endswith("*") else "word")] = None
     if not found:
         raise BadRequestError("q must contain a letter or a digit")
     if len(found) > MAX_WORDS:

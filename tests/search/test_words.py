@@ -8,7 +8,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.search.words import (
     MAX_QUERY_CHARS,
     MAX_WORDS,
-    Word,
+    SearchTerm,
     fold,
     fold_name,
     name_tokens,
@@ -49,13 +49,13 @@ def test_case_accents_and_forms_do_not_matter(one: str, other: str) -> None:
 
 def test_query_has_words_prefixes_and_phrases() -> None:
     assert parse_query(' Annual rep* "Profit  and loss" 20-F ') == (
-        Word("annual"),
-        Word("rep", "start"),
-        Word("profit and loss", "phrase"),
-        Word("20 f"),
+        SearchTerm("annual"),
+        SearchTerm("rep", "start"),
+        SearchTerm("profit and loss", "phrase"),
+        SearchTerm("20 f"),
     )
-    assert parse_query('"not closed') == (Word("not closed", "phrase"),)
-    assert parse_query("same same") == (Word("same"),)
+    assert parse_query('"not closed') == (SearchTerm("not closed", "phrase"),)
+    assert parse_query("same same") == (SearchTerm("same"),)
 
 
 @pytest.mark.parametrize("text", ["", "  ", '"', '""', "*", "?!", "-- -", "\0"])
@@ -85,7 +85,7 @@ def test_query_cannot_inject_fts_syntax(text: str) -> None:
             assert outside.replace("AND", "").strip(" *") == ""
 
 
-def has(name: str, word: Word) -> bool:
+def has(name: str, word: SearchTerm) -> bool:
     """Whether the index and the pattern both find a word in a name."""
     tokens = set(name_tokens(name.encode()).split())
     wanted = set(word.name_query().split('"')[1::2])
@@ -140,7 +140,7 @@ def test_every_part_of_a_name_finds_it(name: str, data: st.DataObject) -> None:
     start = data.draw(st.integers(0, len(folded) - 1))
     part = folded[start : data.draw(st.integers(start + 1, len(folded)))].strip()
     if len(part) > 1:
-        assert has(name, Word(part))
+        assert has(name, SearchTerm(part))
 
 
 @pytest.mark.parametrize(
