@@ -64,11 +64,11 @@ class _Folding(dict[int, int]):
     """A lazily filled translation table from characters to their folded forms."""
 
     def __missing__(self, code: int) -> int:
-        self[code] = found = ord(_folded(chr(code)))
+        self[code] = found = ord(_fold_character(chr(code)))
         return found
 
 
-def _folded(char: str) -> str:
+def _fold_character(char: str) -> str:
     base = _ACCENTS.sub("", unicodedata.normalize("NFD", char))
     letter = base if len(base) == 1 else char
     kind = unicodedata.category(letter)[0]
