@@ -60,7 +60,7 @@ _QUOTES: Final = dict.fromkeys(map(ord, "\u201c\u201d\u201e\u201f\xab\xbb"), '"'
 _PARTS: Final = re.compile(r'"([^"]*)(?:"|\Z)|([^\s"]+)')
 
 
-class _Folding(dict[int, int]):
+class _FoldingTable(dict[int, int]):
     """A lazily filled translation table from characters to their folded forms."""
 
     def __missing__(self, code: int) -> int:
@@ -78,7 +78,7 @@ def _fold_character(char: str) -> str:
     return _STROKES.get(small, small)
 
 
-_FOLDING: Final = _Folding()
+_FOLDING: Final = _FoldingTable()
 
 
 def normalize_text(text: str) -> str:
