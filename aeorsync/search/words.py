@@ -90,12 +90,12 @@ def normalize_text(text: str) -> str:
     if text.isascii():
         return text
     pieces = (
-        unicodedata.normalize("NFKC", piece) for piece in _pieces(text.translate(_INVISIBLE))
+        unicodedata.normalize("NFKC", piece) for piece in _split_for_normalization(text.translate(_INVISIBLE))
     )
     return _ACCENTS.sub("", "".join(pieces))
 
 
-def _pieces(text: str) -> Iterator[str]:
+def _split_for_normalization(text: str) -> Iterator[str]:
     """Split a text between letters, because sorting a run of marks takes quadratic time."""
     start = 0
     while start < len(text):
