@@ -100,13 +100,13 @@ def _split_for_normalization(text: str) -> Iterator[str]:
     start = 0
     while start < len(text):
         stop, last = start + _PIECE, min(len(text), start + _PIECE + _MARKS)
-        while stop < last and _is_joined(text[stop]):
+        while stop < last and _is_combining(text[stop]):
             stop += 1
         yield text[start:stop]
         start = stop
 
 
-def _is_joined(char: str) -> bool:
+def _is_combining(char: str) -> bool:
     """Whether a character may combine with the previous one, as a mark or Hangul jamo."""
     first = unicodedata.normalize("NFKD", char)[0]
     return unicodedata.category(first)[0] == "M" or "\u1160" <= first <= "\u11ff"
