@@ -39,7 +39,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import SearchTerm, at_token, in_token, part_tokens, under_token
+from aeorsync.search.words import SearchTerm, at_token, in_token, template_ngrams, under_token
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -265,7 +265,7 @@ def _template_expression(template: bytes) -> str:
     fixed = list(takewhile(_is_literal, above))
     tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
     tokens += [under_token(one) for one in above[len(fixed) :] if _is_literal(one)]
-    return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(part_tokens(name))))
+    return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(template_ngrams(name))))
 
 
 def _is_literal(name: bytes) -> bool:

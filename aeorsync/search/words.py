@@ -151,7 +151,7 @@ def name_tokens(key: bytes) -> str:
     return " ".join((*sorted(tokens), *_folder_tokens(above), at_token(key)))
 
 
-def part_tokens(outline: bytes) -> set[str]:
+def template_ngrams(outline: bytes) -> set[str]:
     """Return n-grams shared by all names that match an outline, in which NUL is a wildcard.
 
     Non-ASCII letters count as wildcards, because their folded form depends on adjacent characters.
