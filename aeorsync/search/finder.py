@@ -39,7 +39,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import SearchTerm, at_token, in_token, template_ngrams, under_token
+from aeorsync.search.words import SearchTerm, at_token, folder_token, template_ngrams, under_token
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -230,10 +230,10 @@ def path_hints(folder: bytes, access: Access) -> Iterator[str]:
     ``folder`` is the folder's key, or empty for the root.
     """
     if folder:
-        yield f'"{in_token(folder)}"'
+        yield f'"{folder_token(folder)}"'
     bounds = access.allowed_roots(Op.READ)
     if ROOT not in bounds:
-        within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
+        within = [f'"{folder_token(to_key(TreePath(path)))}"' for path in bounds]
         yield _join_with_or(
             [*within, *(expression for path in bounds for expression in _ancestor_expressions(path))]
         )
@@ -263,7 +263,7 @@ def _template_expression(template: bytes) -> str:
     """Return the expression for a glob template, or an empty string if it matches all."""
     *above, name = template.split(b"/")
     fixed = list(takewhile(_is_literal, above))
-    tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
+    tokens = [folder_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
     tokens += [under_token(one) for one in above[len(fixed) :] if _is_literal(one)]
     return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(template_ngrams(name))))
 

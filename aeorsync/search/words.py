@@ -165,11 +165,11 @@ def template_ngrams(outline: bytes) -> set[str]:
 def _folder_tokens(key: bytes) -> tuple[str, ...]:
     """Return the location tokens for the contents of a folder, including its ancestors."""
     names = key.split(b"\0") if key else []
-    places = [in_token(b"\0".join(names[:count])) for count in range(1, len(names) + 1)]
+    places = [folder_token(b"\0".join(names[:count])) for count in range(1, len(names) + 1)]
     return (*places, *dict.fromkeys(map(under_token, names)))
 
 
-def in_token(folder: bytes) -> str:
+def folder_token(folder: bytes) -> str:
     """Return the token shared by all paths in a folder. It is longer than any n-gram."""
     return "in" + blake3(folder).hexdigest(5)
 
