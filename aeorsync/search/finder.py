@@ -39,7 +39,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import SearchTerm, at_token, folder_token, template_ngrams, under_token
+from aeorsync.search.words import SearchTerm, at_token, folder_token, template_ngrams, ancestor_name_token
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -264,7 +264,7 @@ def _template_expression(template: bytes) -> str:
     *above, name = template.split(b"/")
     fixed = list(takewhile(_is_literal, above))
     tokens = [folder_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
-    tokens += [under_token(one) for one in above[len(fixed) :] if _is_literal(one)]
+    tokens += [ancestor_name_token(one) for one in above[len(fixed) :] if _is_literal(one)]
     return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(template_ngrams(name))))
 
 

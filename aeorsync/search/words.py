@@ -166,7 +166,7 @@ def _folder_tokens(key: bytes) -> tuple[str, ...]:
     """Return the location tokens for the contents of a folder, including its ancestors."""
     names = key.split(b"\0") if key else []
     places = [folder_token(b"\0".join(names[:count])) for count in range(1, len(names) + 1)]
-    return (*places, *dict.fromkeys(map(under_token, names)))
+    return (*places, *dict.fromkeys(map(ancestor_name_token, names)))
 
 
 def folder_token(folder: bytes) -> str:
@@ -174,7 +174,7 @@ def folder_token(folder: bytes) -> str:
     return "in" + blake3(folder).hexdigest(5)
 
 
-def under_token(name: bytes) -> str:
+def ancestor_name_token(name: bytes) -> str:
     """Return the token shared by all paths below any folder with this name."""
     return "un" + blake3(name).hexdigest(5)
 
