@@ -39,7 +39,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import SearchTerm, at_token, folder_token, template_ngrams, ancestor_name_token
+from aeorsync.search.words import SearchTerm, exact_path_token, folder_token, template_ngrams, ancestor_name_token
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -276,5 +276,5 @@ def _ancestor_expressions(path: str) -> Iterator[str]:
     """Yield the expressions for a path and its ancestors."""
     key = to_key(TreePath(path))
     while key:
-        yield f'"{at_token(key)}"'
+        yield f'"{exact_path_token(key)}"'
         key = key.rpartition(b"\0")[0]

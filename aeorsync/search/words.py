@@ -148,7 +148,7 @@ def name_tokens(key: bytes) -> str:
     text = f"_{folded.replace(' ', '_')}_"
     parts = {text[at : at + size] for size in (2, 3) for at in range(len(text) - size + 1)}
     tokens = parts | set(_SINGLE_CHAR_TOKEN.findall(folded))
-    return " ".join((*sorted(tokens), *_folder_tokens(above), at_token(key)))
+    return " ".join((*sorted(tokens), *_folder_tokens(above), exact_path_token(key)))
 
 
 def template_ngrams(outline: bytes) -> set[str]:
@@ -179,7 +179,7 @@ def ancestor_name_token(name: bytes) -> str:
     return "un" + blake3(name).hexdigest(5)
 
 
-def at_token(key: bytes) -> str:
+def exact_path_token(key: bytes) -> str:
     """Return the token that only the path itself has."""
     return "at" + blake3(key).hexdigest(5)
 
