@@ -210,13 +210,13 @@ class SearchTerm(msgspec.Struct, frozen=True):
     def name_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded names."""
         words = self.text.split()
-        return _pattern(words, " +", begins=self._must_start_word, ends=self._must_end_word)
+        return _phrase_pattern(words, " +", begins=self._must_start_word, ends=self._must_end_word)
 
     def text_pattern(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
         words = separate_words(self.text).split()
         ends = self.form != "start" and not _SINGLE_CHAR_TOKEN.match(words[-1])
-        return _pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
+        return _phrase_pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
 
     @property
     def _must_start_word(self) -> bool:
@@ -230,7 +230,7 @@ class SearchTerm(msgspec.Struct, frozen=True):
         return self.form == "phrase" and not _SINGLE_CHAR_TOKEN.match(self.text[-1])
 
 
-def _pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> re.Pattern[str]:
+def _phrase_pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> re.Pattern[str]:
     """Return a pattern for consecutive words. ``close`` separates words of unspaced scripts.
 
     The leading word boundary is checked by a lookbehind after the first letters, because a search
