@@ -236,9 +236,9 @@ def _phrase_pattern(words: Sequence[str], close: str, *, begins: bool, ends: boo
     The leading word boundary is checked by a lookbehind after the first letters, because a search
     for a literal prefix is ten times faster.
     """
-    spelt = [_PAIR.sub(_spellings, word) for word in words]
+    spelt = [_PAIR.sub(_alternative_spellings, word) for word in words]
     if not ends:
-        spelt[-1] = _PAIR_OR_HALF.sub(_spellings, words[-1])
+        spelt[-1] = _PAIR_OR_HALF.sub(_alternative_spellings, words[-1])
     text = spelt[0]
     if begins:
         first = re.split(r"[(\[]", text, maxsplit=1)[0]
@@ -249,7 +249,7 @@ def _phrase_pattern(words: Sequence[str], close: str, *, begins: bool, ends: boo
     return re.compile(f"{text}(?![^ {_UNSPACED}])" if ends else text)
 
 
-def _spellings(found: re.Match[str]) -> str:
+def _alternative_spellings(found: re.Match[str]) -> str:
     return _SPELLINGS[found[0]]
 
 
