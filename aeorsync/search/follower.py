@@ -23,7 +23,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
 from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, ExtractionState
-from aeorsync.search.worker import WORK_S, LostWorkerError, Worker
+from aeorsync.search.worker import WORK_S, LostWorkerError, IndexerProcess
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
@@ -59,7 +59,7 @@ class IndexPosition(msgspec.Struct, frozen=True, array_like=True):
 class IndexUpdater:
     """Indexes the changes to one node's tree. Blocking, and for one thread at a time."""
 
-    def __init__(self, repository: Repository, worker: Worker, wall: WallClock) -> None:
+    def __init__(self, repository: Repository, worker: IndexerProcess, wall: WallClock) -> None:
         self._repository = repository
         self._worker = worker
         self._wall = wall

@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
 from aeorsync.search.follower import RETRY_DELAY_MS, IndexUpdater
-from aeorsync.search.worker import LostWorkerError, Worker
+from aeorsync.search.worker import LostWorkerError, IndexerProcess
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 
@@ -91,7 +91,7 @@ class SearchService:
         self._bus = bus
         self._wall = wall
         self._path = folder / database.FILE_NAME
-        self._worker = Worker(self._path)
+        self._worker = IndexerProcess(self._path)
         self._updater = IndexUpdater(repository, self._worker, wall)
         self._wanted = asyncio.Event()
         self._listener: Listener[Committed] | None = None

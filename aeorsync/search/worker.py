@@ -36,7 +36,7 @@ class LostWorkerError(UnavailableError):
     """The indexer exited or was killed during a call. The next call starts a new process."""
 
 
-class Worker:
+class IndexerProcess:
     """A handle to the indexer process. Thread-safe, with one call at a time."""
 
     def __init__(self, path: Path) -> None:

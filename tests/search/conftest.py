@@ -27,7 +27,7 @@ from tests.support.repositories import memory_repository, put
 
 
 class OwnWorker:
-    """Does the work of `search.worker.Worker` in this process."""
+    """Does the work of `search.worker.IndexerProcess` in this process."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -33,7 +33,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         await real(0)
 
     monkeypatch.setattr(search.asyncio, "sleep", sleep)
-    monkeypatch.setattr(search, "Worker", OwnWorker)
+    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
     return found
 
 
@@ -65,7 +65,7 @@ async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr(search, "_IDLE_TIMEOUT_S", 0.05)
-    monkeypatch.setattr(search, "Worker", OwnWorker)
+    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
     ended = threading.Event()
     monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
     found = made(kept, tmp_path)

@@ -13,23 +13,23 @@ import pytest
 
 from aeorsync.runtime import resources
 from aeorsync.search import process
-from aeorsync.search.worker import LostWorkerError, Worker
+from aeorsync.search.worker import LostWorkerError, IndexerProcess
 from tests.search import samples
 
 
 @pytest.fixture
-def worker(tmp_path: Path) -> Iterator[Worker]:
-    made = Worker(tmp_path / "search.sqlite3")
+def worker(tmp_path: Path) -> Iterator[IndexerProcess]:
+    made = IndexerProcess(tmp_path / "search.sqlite3")
     yield made
     made.close()
 
 
-def pid(worker: Worker) -> int:
+def pid(worker: IndexerProcess) -> int:
     assert worker._process is not None
     return worker._process.pid
 
 
-def test_indexer_starts_on_demand_with_low_priority(worker: Worker) -> None:
+def test_indexer_starts_on_demand_with_low_priority(worker: IndexerProcess) -> None:
     assert worker._process is None
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"")
     assert os.getpriority(os.PRIO_PROCESS, pid(worker)) >= 10
@@ -39,7 +39,7 @@ def test_indexer_starts_on_demand_with_low_priority(worker: Worker) -> None:
     assert worker.call("counts") == [1, 1, 0, 0]
 
 
-def test_worker_recovers_after_a_crash_or_timeout(worker: Worker) -> None:
+def test_worker_recovers_after_a_crash_or_timeout(worker: IndexerProcess) -> None:
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"here")
     os.kill(pid(worker), signal.SIGKILL)
     with pytest.raises(LostWorkerError):
@@ -52,7 +52,7 @@ def test_worker_recovers_after_a_crash_or_timeout(worker: Worker) -> None:
     assert pid(worker) != before
 
 
-def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: Worker) -> None:
+def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: IndexerProcess) -> None:
     worker.call("put", [(b"a.txt", b"")], (), (b"", None), b"here")
     before = pid(worker)
     worker.stop_if_file_is_lost()
@@ -65,7 +65,7 @@ def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: Wo
         worker.call("counts")
 
 
-def test_decompression_bomb_affects_only_its_own_file(worker: Worker) -> None:
+def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) -> None:
     worker.call("put", [(b"a.odt", b"h" * 32), (b"b.odt", b"i" * 32)], (), (b"", None), b"")
     pages = int(Path(f"/proc/{pid(worker)}/statm").read_text().split()[0])
     most = pages * resource.getpagesize() + (40 << 20)  # instead of 1 GiB
@@ -82,7 +82,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: Worker) -> None:
 
 
 def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:
-    worker = Worker(tmp_path / "missing/search.sqlite3")
+    worker = IndexerProcess(tmp_path / "missing/search.sqlite3")
     for _ in range(2):
         with pytest.raises(LostWorkerError, match=r"does not start: .*unable to open database"):
             worker.call("counts")

@@ -46,7 +46,7 @@ class Searcher(Browser):
 
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(search, "Worker", OwnWorker)
+    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
     monkeypatch.setattr(search, "CATCH_UP_TIMEOUT_S", 20.0)
     monkeypatch.setattr(search, "FIRST_SEARCH_TIMEOUT_S", 20.0)
     monkeypatch.setattr(search, "BUSY_PAUSE_FACTOR", 0.0)
