@@ -23,7 +23,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
 from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, ExtractionState
-from aeorsync.search.worker import WORK_S, LostWorkerError, IndexerProcess
+from aeorsync.search.worker import WORK_S, IndexerExitedError, IndexerProcess
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
@@ -190,7 +190,7 @@ class IndexUpdater:
         except CorruptError:
             self._postpone(wanted)
             return 0
-        except LostWorkerError as error:
+        except IndexerExitedError as error:
             if self._worker.is_closed:
                 raise
             if is_hard:

@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
 from aeorsync.search.follower import RETRY_DELAY_MS, IndexUpdater
-from aeorsync.search.worker import LostWorkerError, IndexerProcess
+from aeorsync.search.worker import IndexerExitedError, IndexerProcess
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 
@@ -193,7 +193,7 @@ class SearchService:
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:
             has_more = await bridge.run(self._updater.step)
-        except LostWorkerError as error:
+        except IndexerExitedError as error:
             if self._worker.is_closed:
                 return False
             self._problem = error.message

@@ -32,7 +32,7 @@ def frame(message: object) -> bytes:
     return len(data).to_bytes(LENGTH) + data
 
 
-class LostWorkerError(UnavailableError):
+class IndexerExitedError(UnavailableError):
     """The indexer exited or was killed during a call. The next call starts a new process."""
 
 
@@ -59,7 +59,7 @@ class IndexerProcess:
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
 
-        Raises `LostWorkerError` if the process crashed or timed out. Raises `UnavailableError`
+        Raises `IndexerExitedError` if the process crashed or timed out. Raises `UnavailableError`
         after a disk error, in which case nothing was changed.
         """
         with self._lock:
@@ -72,10 +72,10 @@ class IndexerProcess:
                         process.wait(_EXIT_TIMEOUT_S)
                 had_begun, stderr_output = self._has_begun, self.stop()
                 if stderr_output and not had_begun:
-                    raise LostWorkerError(
+                    raise IndexerExitedError(
                         f"its process does not start: {stderr_output}"
                     ) from error
-                raise LostWorkerError(
+                raise IndexerExitedError(
                     f"{error} ({stderr_output})" if stderr_output else str(error)
                 ) from error
             self._has_begun = True
@@ -124,7 +124,7 @@ class IndexerProcess:
 
     def _get_or_start_process(self) -> subprocess.Popen[bytes]:
         if self.is_closed:
-            raise LostWorkerError("this node is shutting down")
+            raise IndexerExitedError("this node is shutting down")
         if self._process is None:
             # -P keeps the working directory off the import path.
             command = [sys.executable, "-P", "-m", "aeorsync.search.process", str(self.path)]

@@ -8,7 +8,7 @@ from aeorsync.core.paths import parse
 from aeorsync.search import follower
 from aeorsync.search.database import Counts, full_text
 from aeorsync.search.follower import RETRY_DELAY_MS
-from aeorsync.search.worker import LostWorkerError
+from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
 from tests.search.conftest import Kept
@@ -205,7 +205,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
             if len(read) == 1:
                 put(kept.repository, "/c.txt", b"comes meanwhile")
             if arguments[1] == "page" and work_s < needs_s:
-                raise LostWorkerError("it took too long")
+                raise IndexerExitedError("it took too long")
         return call(name, *arguments)
 
     monkeypatch.setattr(kept.worker, "call", slowly)

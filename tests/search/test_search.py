@@ -16,7 +16,7 @@ from aeorsync.search import search
 from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
 from aeorsync.search.search import SearchService
 from aeorsync.search.words import parse_query
-from aeorsync.search.worker import LostWorkerError
+from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
 from tests.search.conftest import Kept, OwnWorker
 from tests.support.repositories import put
@@ -116,7 +116,7 @@ async def test_failed_indexer_raises_instead_of_returning_no_results(
     task = asyncio.create_task(found.run())
     with pytest.raises(UnavailableError, match="the search indexer is not running: its process"):
         await found.prepare()
-    with pytest.raises(LostWorkerError):
+    with pytest.raises(IndexerExitedError):
         await task
     state = await asyncio.to_thread(found.state)
     found.close()

@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.runtime import resources
 from aeorsync.search import process
-from aeorsync.search.worker import LostWorkerError, IndexerProcess
+from aeorsync.search.worker import IndexerExitedError, IndexerProcess
 from tests.search import samples
 
 
@@ -42,11 +42,11 @@ def test_indexer_starts_on_demand_with_low_priority(worker: IndexerProcess) -> N
 def test_worker_recovers_after_a_crash_or_timeout(worker: IndexerProcess) -> None:
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"here")
     os.kill(pid(worker), signal.SIGKILL)
-    with pytest.raises(LostWorkerError):
+    with pytest.raises(IndexerExitedError):
         worker.call("counts")
     assert worker.call("position") == b"here"
     os.kill(before := pid(worker), signal.SIGSTOP)
-    with pytest.raises(LostWorkerError, match="too long"):
+    with pytest.raises(IndexerExitedError, match="too long"):
         worker.call("counts", timeout_s=0.05)
     assert worker.call("position") == b"here"
     assert pid(worker) != before
@@ -61,7 +61,7 @@ def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: In
     worker.stop_if_file_is_lost()
     assert worker.call("position") is None
     worker.close()
-    with pytest.raises(LostWorkerError, match="shutting down"):
+    with pytest.raises(IndexerExitedError, match="shutting down"):
         worker.call("counts")
 
 
@@ -75,7 +75,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) ->
         made.writestr("content.xml", b"<a>" + b" " * (50 << 20) + b"</a>")
     for text, data in (1, file.getvalue()), (2, samples.odt("a word")):
         worker.call("take", 0, data)
-        with suppress(LostWorkerError):
+        with suppress(IndexerExitedError):
             worker.call("read", text, "office")
     counts = worker.call("counts")
     assert counts[2:] in ([0, 1], [1, 0])  # recorded by the indexer process or by its parent
@@ -84,7 +84,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) ->
 def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:
     worker = IndexerProcess(tmp_path / "missing/search.sqlite3")
     for _ in range(2):
-        with pytest.raises(LostWorkerError, match=r"does not start: .*unable to open database"):
+        with pytest.raises(IndexerExitedError, match=r"does not start: .*unable to open database"):
             worker.call("counts")
     worker.close()
 
