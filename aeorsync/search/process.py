@@ -23,7 +23,7 @@ import msgspec
 from aeorsync.runtime.resources import lower_limit
 from aeorsync.search.database import needs_rebuild, remove
 from aeorsync.search.index import Index
-from aeorsync.search.worker import LENGTH, frame
+from aeorsync.search.worker import LENGTH, encode_frame
 from aeorsync.wire.limits import GIB
 
 MEMORY_LIMIT: Final = GIB
@@ -63,7 +63,7 @@ def _serve(index: Index, calls: IO[bytes], responses: IO[bytes]) -> None:
     while head := calls.read(LENGTH):
         name, arguments, work_s = msgspec.msgpack.decode(calls.read(int.from_bytes(head)))
         signal.setitimer(signal.ITIMER_PROF, work_s)  # ends the process
-        responses.write(frame(_handle_request(index, name, arguments)))
+        responses.write(encode_frame(_handle_request(index, name, arguments)))
         responses.flush()
         signal.setitimer(signal.ITIMER_PROF, 0)
 

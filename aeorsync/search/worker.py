@@ -26,7 +26,7 @@ _MAX_STDERR_CHARS: Final = 300
 _clock: Final = SystemClock()
 
 
-def frame(message: object) -> bytes:
+def encode_frame(message: object) -> bytes:
     """Encode a message with a length prefix."""
     data = msgspec.msgpack.encode(message)
     return len(data).to_bytes(LENGTH) + data
@@ -65,7 +65,7 @@ class IndexerProcess:
         with self._lock:
             process = self._get_or_start_process()
             try:
-                response = _exchange(process, frame((name, arguments, work_s)), timeout_s)
+                response = _exchange(process, encode_frame((name, arguments, work_s)), timeout_s)
             except OSError as error:
                 if isinstance(error, ConnectionError):  # exiting: let it write its error
                     with suppress(subprocess.TimeoutExpired):
