@@ -23,7 +23,7 @@ import msgspec
 from aeorsync.runtime.resources import lower_limit
 from aeorsync.search.database import needs_rebuild, remove
 from aeorsync.search.index import Index
-from aeorsync.search.worker import LENGTH, encode_frame
+from aeorsync.search.worker import LENGTH_PREFIX_SIZE, encode_frame
 from aeorsync.wire.limits import GIB
 
 MEMORY_LIMIT: Final = GIB
@@ -60,7 +60,7 @@ def _limit_resources() -> None:
 
 
 def _serve(index: Index, calls: IO[bytes], responses: IO[bytes]) -> None:
-    while head := calls.read(LENGTH):
+    while head := calls.read(LENGTH_PREFIX_SIZE):
         name, arguments, work_s = msgspec.msgpack.decode(calls.read(int.from_bytes(head)))
         signal.setitimer(signal.ITIMER_PROF, work_s)  # ends the process
         responses.write(encode_frame(_handle_request(index, name, arguments)))

@@ -18,7 +18,7 @@ CALL_TIMEOUT_S: Final = 600.0
 """The wall-clock timeout of one call, in seconds."""
 WORK_S: Final = 30.0
 """The CPU time limit of one call, in seconds. On a busy machine this may take minutes."""
-LENGTH: Final = 4
+LENGTH_PREFIX_SIZE: Final = 4
 _PIECE: Final = 1 << 20
 _LOCK_POLL_S: Final = 0.02
 _EXIT_TIMEOUT_S: Final = 5.0
@@ -29,7 +29,7 @@ _clock: Final = SystemClock()
 def encode_frame(message: object) -> bytes:
     """Encode a message with a length prefix."""
     data = msgspec.msgpack.encode(message)
-    return len(data).to_bytes(LENGTH) + data
+    return len(data).to_bytes(LENGTH_PREFIX_SIZE) + data
 
 
 class IndexerExitedError(UnavailableError):
@@ -167,7 +167,7 @@ def _exchange(process: subprocess.Popen[bytes], message: bytes, timeout_s: float
         rest = rest[process.stdin.write(rest[:_PIECE]) or 0 :]
     until = _clock.monotonic() + timeout_s
     source = process.stdout.fileno()
-    return _receive(source, int.from_bytes(_receive(source, LENGTH, until)), until)
+    return _receive(source, int.from_bytes(_receive(source, LENGTH_PREFIX_SIZE, until)), until)
 
 
 def _receive(source: int, size: int, until: float) -> bytes:
