@@ -67,13 +67,15 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
             raise CommandError(f"{error.message}\n{advice}", error.exit_code) from error
         if is_on_server:
             print_lines(
-                Text(escape_unprintable(f"Reading {text} as a path on the server. {advice}")), err=True
+                Text(escape_unprintable(f"Reading {text} as a path on the server. {advice}")),
+                err=True,
             )
             return None
         if not (os.isatty(0) or text.startswith(("/", "~")) or f"/{text}".rstrip("/") == path):
             notice = f"Reading {text} as {path}, since it is in a synced folder"
             print_lines(
-                Text(escape_unprintable(f"{notice}. For the server's root, write /{text}")), err=True
+                Text(escape_unprintable(f"{notice}. For the server's root, write /{text}")),
+                err=True,
             )
     return ServerPath(node, path, text.endswith("/"), synced.local)
 

@@ -90,7 +90,11 @@ def _render_long_absence_notice(
 def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
-    return [Text(f"  search is unavailable: {escape_unprintable(problem)}", "yellow")] if problem else []
+    return (
+        [Text(f"  search is unavailable: {escape_unprintable(problem)}", "yellow")]
+        if problem
+        else []
+    )
 
 
 def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list[RenderableType]:
@@ -98,7 +102,9 @@ def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list
     if not keys:
         return []
     gone = " (deleted, but it can be restored)"
-    lines = [f"    {escape_unprintable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys]
+    lines = [
+        f"    {escape_unprintable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys
+    ]
     purge_paths = dict.fromkeys(one["folder"] or one["path"] for one in keys)
     purges = [node_command(node, "purge", path) for path in purge_paths]
     if not any(one["is_valid"] for one in keys):

@@ -37,7 +37,7 @@ from aeorsync.cluster.pull.cycle import (
 )
 from aeorsync.cluster.pull.plan import Problem, make_plan
 from aeorsync.core.hashing import parse_hash
-from aeorsync.core.tree.diff import RemoteTreeWalk, Difference, LocalTree
+from aeorsync.core.tree.diff import Difference, LocalTree, RemoteTreeWalk
 from aeorsync.core.tree.nodes import Node, Reader
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
 from aeorsync.remote.peer import TreeNodesResponse
@@ -180,7 +180,9 @@ class _Repair:
     def _next_node_ids(self) -> list[bytes]:
         names = self.live_descent.needed_node_ids(NODES_PER_REQUEST)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
-        return list(dict.fromkeys([*names, *self.graves.needed_node_ids(NODES_PER_REQUEST - len(names))]))
+        return list(
+            dict.fromkeys([*names, *self.graves.needed_node_ids(NODES_PER_REQUEST - len(names))])
+        )
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
         response = await self.context.remote.fetch_tree_nodes(names)
@@ -213,7 +215,9 @@ class _Repair:
                 for name, body in response.bodies.items():
                     if descent.needs_node(name):
                         try:
-                            found += self._filter_differences(descent.compare_node(name, body, tree))
+                            found += self._filter_differences(
+                                descent.compare_node(name, body, tree)
+                            )
                         except BadRequestError as error:
                             text = f"{self.context.link.address} sent invalid tree data: "
                             raise BadRequestError(text + error.message) from error

@@ -171,7 +171,9 @@ class SnapshotTreeFetcher:
             trees.repair_node(name, bodies[name])  # the stored copy is damaged
         trees.put(bodies)
 
-    def _descend_local_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> list[Content]:
+    def _descend_local_nodes(
+        self, descent: RemoteTreeWalk, names: Sequence[bytes]
+    ) -> list[Content]:
         """Descend through tree nodes that are here; return the files that their entries need."""
         found: list[Content] = []
         with self._repository.view() as view:

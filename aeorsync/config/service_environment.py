@@ -52,7 +52,9 @@ def save(
         return
     lines = [f"{name}={value}".replace("\n", " ") for name, value in variables.items()]
     durable.make_folders(file_path().parent, mode=0o700)
-    durable.write_atomically(file_path(), os.fsencode("\n".join([_HEADER, *lines, ""])), mode=0o600)
+    durable.write_atomically(
+        file_path(), os.fsencode("\n".join([_HEADER, *lines, ""])), mode=0o600
+    )
 
 
 def load() -> None:

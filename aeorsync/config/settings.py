@@ -379,7 +379,9 @@ def _with_stored_login(settings: Settings, environment: Mapping[str, str]) -> Se
     )
 
 
-def with_s3_environment(place: SharedStoreLocation, environment: Mapping[str, str]) -> SharedStoreLocation:
+def with_s3_environment(
+    place: SharedStoreLocation, environment: Mapping[str, str]
+) -> SharedStoreLocation:
     """Add the S3 credentials, region and addressing style from the environment.
 
     Raises `StartupError` if no credentials are configured.

@@ -31,7 +31,9 @@ class _CancellationFlag:
         self.has_left = False
 
 
-_caller: contextvars.ContextVar[_CancellationFlag | None] = contextvars.ContextVar("caller", default=None)
+_caller: contextvars.ContextVar[_CancellationFlag | None] = contextvars.ContextVar(
+    "caller", default=None
+)
 
 
 def raise_if_cancelled() -> None:

@@ -49,7 +49,9 @@ def redact(text: str) -> str:
     """Return ``text`` on one line, masked, escaped and at most ``TEXT_MAX`` characters long."""
     if len(text) > TEXT_MAX:
         text = f"{text[:TEXT_MAX]}..."
-    return escape_unprintable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_mask_match, _SECRET.sub(_mask_match, text))))
+    return escape_unprintable(
+        _JWT.sub(MASK, _PUBLIC_LINK.sub(_mask_match, _SECRET.sub(_mask_match, text)))
+    )
 
 
 def format_tree_key(key: bytes) -> str:

@@ -14,7 +14,9 @@ class SharedStoreLocation(msgspec.Struct, frozen=True):
     prefix: str = ""  # folder in the bucket, or empty for the whole bucket
     # File with the bucket's access keys, or None to use the keys in the environment.
     credentials: Path | None = None
-    uses_machine_credentials: bool = False  # whether to allow the virtual machine's credentials instead
+    uses_machine_credentials: bool = (
+        False  # whether to allow the virtual machine's credentials instead
+    )
     # URL at which the other processes reach this process, or None to infer it.
     own_url: str | None = None
     region: str = "us-east-1"

@@ -2,7 +2,8 @@
 
 A connection may be dead although neither side closed it: the machine changed networks, a router
 dropped the connection, or a cable was unplugged. A program that only waits for data never notices.
-`enable_keepalive` makes the kernel probe idle connections, and `delivery_status` reports delivery progress.
+`enable_keepalive` makes the kernel probe idle connections, and `delivery_status` reports delivery
+progress.
 
 ``TCP_USER_TIMEOUT`` is not set. A server with a slow disk may stop accepting data for a while, and
 that must not abort an upload.
@@ -26,7 +27,9 @@ _INFO: Final = struct.Struct("@2xB21xI28xI60xQ16xI")
 class DeliveryStatus(NamedTuple):
     """How much of the data sent on a connection has arrived."""
 
-    acked_bytes: int = 0  # bytes that the other machine has acknowledged since the connection began
+    acked_bytes: int = (
+        0  # bytes that the other machine has acknowledged since the connection began
+    )
     is_sending: bool = False  # whether sent data is not acknowledged yet
     is_stalled: bool = False  # whether that data was retransmitted repeatedly with no response
     silent_s: float = 0.0  # seconds since the last acknowledgement
@@ -58,4 +61,10 @@ def delivery_status(sock: socket.socket) -> DeliveryStatus:
         retransmits, unacked, silent_ms, acked_bytes, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
         return DeliveryStatus()
-    return DeliveryStatus(acked_bytes, unacked > 0, unacked > 0 and retransmits >= _STALLED_RETRANSMITS, silent_ms / 1000, unsent)
+    return DeliveryStatus(
+        acked_bytes,
+        unacked > 0,
+        unacked > 0 and retransmits >= _STALLED_RETRANSMITS,
+        silent_ms / 1000,
+        unsent,
+    )

@@ -143,7 +143,11 @@ def needs_rebuild(error: sqlite3.Error) -> bool:
     """Whether an error means that the index must be rebuilt."""
     code = getattr(error, "sqlite_errorcode", None)
     # An error without a code comes from Python or this module, which rejected the data.
-    return isinstance(error, sqlite3.OperationalError) if code is None else code & 0xFF in _CORRUPTION_CODES
+    return (
+        isinstance(error, sqlite3.OperationalError)
+        if code is None
+        else code & 0xFF in _CORRUPTION_CODES
+    )
 
 
 def remove(path: Path) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO
 from typing import Final
 
-from aeorsync.search.decoding import decode, mail_text, html_text
+from aeorsync.search.decoding import decode, html_text, mail_text
 from aeorsync.search.kinds import MAX_PREFIX_BYTES, ExtractorKind
 from aeorsync.search.office import COMPOUND_SIGNATURE, office_text, old_office_text, rtf_text
 from aeorsync.search.words import normalize_text
@@ -52,7 +52,9 @@ def _extract_document(data: bytes) -> Iterator[str]:
     if not head:
         text = "its format is unknown"
         raise ValueError(text)
-    return (_extract_html if head.startswith("<") else _extract_plain_text)(data[:MAX_PREFIX_BYTES])
+    return (_extract_html if head.startswith("<") else _extract_plain_text)(
+        data[:MAX_PREFIX_BYTES]
+    )
 
 
 def _join_truncated(parts: Iterable[str]) -> str:
@@ -68,7 +70,9 @@ def _join_truncated(parts: Iterable[str]) -> str:
 def _extract_spreadsheet(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # optional dependency
 
-    if not data.startswith((COMPOUND_SIGNATURE, b"PK")):  # banks and shops export HTML or text as sheets
+    if not data.startswith(
+        (COMPOUND_SIGNATURE, b"PK")
+    ):  # banks and shops export HTML or text as sheets
         yield from _extract_document(data)
         return
     book = CalamineWorkbook.from_filelike(BytesIO(data))

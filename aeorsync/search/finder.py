@@ -39,7 +39,13 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import SearchTerm, exact_path_token, folder_token, template_ngrams, ancestor_name_token
+from aeorsync.search.words import (
+    SearchTerm,
+    ancestor_name_token,
+    exact_path_token,
+    folder_token,
+    template_ngrams,
+)
 
 ROUND_SIZE: Final = 200
 _FIRST: Final = 1 << 62
@@ -142,7 +148,9 @@ class Finder:
             return name_snippet(paths.name(paths.from_key(found.key)), self._query.words)
         return text_snippet(self._load_text(found.text), self._in_texts)
 
-    def _next_round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
+    def _next_round(
+        self, rows: Iterator[tuple[int, SearchMatch]]
+    ) -> tuple[list[SearchMatch], int]:
         """Return the next round of matches, and the ID to continue below (0 at the end)."""
         part = list(islice(rows, ROUND_SIZE))
         return [found for _, found in part], part[-1][0] if len(part) == ROUND_SIZE else 0
@@ -206,7 +214,9 @@ class Finder:
         # The last word of the head may continue in the rest.
         if has_all_words(head[: head.rfind(" ") + 1], self._in_texts):
             return True
-        return None if (more or 0) > _LONG else has_all_words(self._load_text(text), self._in_texts)
+        return (
+            None if (more or 0) > _LONG else has_all_words(self._load_text(text), self._in_texts)
+        )
 
     def _content_match(self, key: bytes, text: int) -> SearchMatch:
         [[head]] = self._index.execute("SELECT head FROM texts WHERE id = ?", (text,))
@@ -235,7 +245,10 @@ def path_hints(folder: bytes, access: Access) -> Iterator[str]:
     if ROOT not in bounds:
         within = [f'"{folder_token(to_key(TreePath(path)))}"' for path in bounds]
         yield _join_with_or(
-            [*within, *(expression for path in bounds for expression in _ancestor_expressions(path))]
+            [
+                *within,
+                *(expression for path in bounds for expression in _ancestor_expressions(path)),
+            ]
         )
     for rules in access.layers:
         expressions = set(_rule_expressions(rules))

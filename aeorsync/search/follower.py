@@ -22,8 +22,8 @@ from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
-from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, ExtractionState
-from aeorsync.search.worker import WORK_S, IndexerExitedError, IndexerProcess
+from aeorsync.search.database import DUE_SLOW_RETRY, Counts, ExtractionState, PendingText
+from aeorsync.search.worker import CPU_LIMIT_S, IndexerExitedError, IndexerProcess
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
@@ -74,7 +74,11 @@ class IndexUpdater:
         self._worker.stop_if_file_is_lost()
         # Queried on every step, because the indexer replaces an unusable index with a new one.
         kept = self._worker.call("position")
-        position = self._initial_position() if kept is None else msgspec.msgpack.decode(kept, type=IndexPosition)
+        position = (
+            self._initial_position()
+            if kept is None
+            else msgspec.msgpack.decode(kept, type=IndexPosition)
+        )
         self.position = position
         if position.walked is not None:
             self._walk(position, position.walked)
@@ -100,7 +104,9 @@ class IndexUpdater:
             items = list(islice(view.walk(after=after), PATHS_PER_STEP))
         last = items[-1][0] if len(items) == PATHS_PER_STEP else None
         is_whole = last is None and view.head.seq == position.seq
-        reached = IndexPosition(position.epoch, position.seq, view.head.root if is_whole else b"", last)
+        reached = IndexPosition(
+            position.epoch, position.seq, view.head.root if is_whole else b"", last
+        )
         rows = [_index_row(key, data) for key, data in items if _is_searchable(key)]
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
@@ -177,10 +183,14 @@ class IndexUpdater:
             return self._send_to_indexer(wanted, kind, version.content)
         return 0
 
-    def _send_to_indexer(self, wanted: PendingText, kind: kinds.ExtractorKind, content: Content) -> int:
+    def _send_to_indexer(
+        self, wanted: PendingText, kind: kinds.ExtractorKind, content: Content
+    ) -> int:
         size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
-        work_s = min(WORK_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
+        work_s = (
+            min(CPU_LIMIT_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
+        )
         try:
             at = 0
             for piece in self._reader.read(content, 0, size):

@@ -12,7 +12,7 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, PendingText, ExtractionState, open_writer, full_text
+from aeorsync.search.database import Counts, ExtractionState, PendingText, full_text, open_writer
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, ExtractorKind, unavailable_extractors
 from aeorsync.search.words import fold, name_tokens, separate_words
@@ -57,7 +57,10 @@ class Index:
         """Count the entries and texts."""
         states = dict(self._db.execute("SELECT state, count(*) FROM texts GROUP BY state"))
         [[entries]] = self._db.execute("SELECT count(*) FROM entries")
-        waiting, failed = states.get(ExtractionState.WAITING, 0), states.get(ExtractionState.FAILED, 0)
+        waiting, failed = (
+            states.get(ExtractionState.WAITING, 0),
+            states.get(ExtractionState.FAILED, 0),
+        )
         return Counts(entries, sum(states.values()), waiting, failed)
 
     def put(
@@ -86,7 +89,10 @@ class Index:
     def wanted(self, now_ms: int, limit: int) -> list[PendingText]:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (ExtractionState.WAITING, limit)).fetchall()
-        rows = new or self._db.execute(_POSTPONED, (ExtractionState.WAITING, now_ms, limit)).fetchall()
+        rows = (
+            new
+            or self._db.execute(_POSTPONED, (ExtractionState.WAITING, now_ms, limit)).fetchall()
+        )
         with self._transaction():
             for text, *_ in rows:
                 self._delete_if_unreferenced(text)
@@ -107,11 +113,20 @@ class Index:
         except Exception as error:  # noqa: BLE001  # each library raises its own types
             self.fail(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
             return
-        rest = self._compress(found[HEAD_CHARS:].encode("utf-8", "replace")) if found[HEAD_CHARS:] else None
+        rest = (
+            self._compress(found[HEAD_CHARS:].encode("utf-8", "replace"))
+            if found[HEAD_CHARS:]
+            else None
+        )
         with self._transaction():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = NULL, head = ?, rest = ? WHERE id = ?",
-                (ExtractionState.READ, found[:HEAD_CHARS].encode("utf-8", "replace").decode(), rest, text),
+                (
+                    ExtractionState.READ,
+                    found[:HEAD_CHARS].encode("utf-8", "replace").decode(),
+                    rest,
+                    text,
+                ),
             )
             if found.strip():
                 self._db.execute(

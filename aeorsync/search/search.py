@@ -179,7 +179,10 @@ class SearchService:
             texts=counts.texts,
             unread=counts.failed,
             failures=failures or [],
-            missing=[*kinds.unavailable_extractors(), *([] if kinds.CAN_DETECT_CODE_PAGES else ["old code pages"])],
+            missing=[
+                *kinds.unavailable_extractors(),
+                *([] if kinds.CAN_DETECT_CODE_PAGES else ["old code pages"]),
+            ],
             problem=self._problem,
         )
 

@@ -90,7 +90,8 @@ def normalize_text(text: str) -> str:
     if text.isascii():
         return text
     pieces = (
-        unicodedata.normalize("NFKC", piece) for piece in _split_for_normalization(text.translate(_INVISIBLE))
+        unicodedata.normalize("NFKC", piece)
+        for piece in _split_for_normalization(text.translate(_INVISIBLE))
     )
     return _ACCENTS.sub("", "".join(pieces))
 
@@ -216,7 +217,9 @@ class SearchTerm(msgspec.Struct, frozen=True):
         """Return the pattern that matches this term in folded texts."""
         words = separate_words(self.text).split()
         ends = self.form != "start" and not _SINGLE_CHAR_TOKEN.match(words[-1])
-        return _phrase_pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
+        return _phrase_pattern(
+            words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends
+        )
 
     @property
     def _must_start_word(self) -> bool:
@@ -230,7 +233,9 @@ class SearchTerm(msgspec.Struct, frozen=True):
         return self.form == "phrase" and not _SINGLE_CHAR_TOKEN.match(self.text[-1])
 
 
-def _phrase_pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> re.Pattern[str]:
+def _phrase_pattern(
+    words: Sequence[str], close: str, *, begins: bool, ends: bool
+) -> re.Pattern[str]:
     """Return a pattern for consecutive words. ``close`` separates words of unspaced scripts.
 
     The leading word boundary is checked by a lookbehind after the first letters, because a search

@@ -16,7 +16,7 @@ from aeorsync.runtime.clock import SystemClock
 
 CALL_TIMEOUT_S: Final = 600.0
 """The wall-clock timeout of one call, in seconds."""
-WORK_S: Final = 30.0
+CPU_LIMIT_S: Final = 30.0
 """The CPU time limit of one call, in seconds. On a busy machine this may take minutes."""
 LENGTH_PREFIX_SIZE: Final = 4
 _PIECE: Final = 1 << 20
@@ -55,7 +55,7 @@ class IndexerProcess:
         name: str,
         *arguments: object,
         timeout_s: float = CALL_TIMEOUT_S,
-        work_s: float = WORK_S,
+        work_s: float = CPU_LIMIT_S,
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
 

@@ -49,11 +49,11 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.resources import (
-    retain_freed_memory,
+    limit_malloc_arenas,
     raise_limit,
     reduce_gc_frequency,
     release_memory,
-    limit_malloc_arenas,
+    retain_freed_memory,
 )
 from aeorsync.server.addresses import (
     advertised_url,

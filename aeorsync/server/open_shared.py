@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 
-def open_shared(settings: Settings, folder: DataFolder, location: SharedStoreLocation) -> Repository:
+def open_shared(
+    settings: Settings, folder: DataFolder, location: SharedStoreLocation
+) -> Repository:
     """Open or create the repository in the database and the bucket. Blocking.
 
     The data folder holds only files that are private to this process.

@@ -265,4 +265,6 @@ def test_search_finds_the_marker_file_and_refuses_to_search_the_store(node: Sear
         reply = node("GET", "/search", params={"q": "pepper", "in": folder})
         assert reply.status_code == 400, folder
         assert reply.json()["error"] == f"{ROOT} is private: nodes cannot search it"
-    assert extractor_for("pepperAAA", layout.SEALED_TYPE) is None, "ciphertext is not read for the index"
+    assert extractor_for("pepperAAA", layout.SEALED_TYPE) is None, (
+        "ciphertext is not read for the index"
+    )

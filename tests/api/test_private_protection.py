@@ -112,7 +112,12 @@ def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
     url = share("/home")["url"]
     names = [one["name"] for one in ask(call, url, JSON).json()["items"]]
     assert names == ["notes.private", "plain.txt"]
-    for path in ("diary", "diary.private", f"diary.private/{layout.KDF_FILE}", "shortcut/pepperAAA"):
+    for path in (
+        "diary",
+        "diary.private",
+        f"diary.private/{layout.KDF_FILE}",
+        "shortcut/pepperAAA",
+    ):
         assert ask(call, f"{url}/{path}").status_code == 404
     with zipfile.ZipFile(io.BytesIO(ask(call, url).content)) as archive:
         assert not [name for name in archive.namelist() if "diary" in name]

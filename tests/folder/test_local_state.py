@@ -117,7 +117,9 @@ def test_a_disk_error_is_detected_on_kernels_whose_syncfs_reports_none(
     monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release="5.4.0-200-generic"))
     durable.syncfs_reports_errors.cache_clear()
     request.addfinalizer(durable.syncfs_reports_errors.cache_clear)
-    with patch.object(durable, "sync_file_and_metadata", side_effect=OSError(errno.EIO, "Input/output error")):
+    with patch.object(
+        durable, "sync_file_and_metadata", side_effect=OSError(errno.EIO, "Input/output error")
+    ):
         b.sync()
     assert list(b.path.glob("[0-9]")) == []
     b.sync()

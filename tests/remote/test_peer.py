@@ -265,7 +265,9 @@ def test_the_throttle_counts_bytes_as_transferred() -> None:
     paid: list[int] = []
 
     class Till(Throttle):
-        async def wait_for_bandwidth(self, size: int, timer: asyncio.Timeout | None = None) -> None:
+        async def wait_for_bandwidth(
+            self, size: int, timer: asyncio.Timeout | None = None
+        ) -> None:
             assert timer is not None
             paid.append(size)
 

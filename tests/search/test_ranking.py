@@ -44,7 +44,9 @@ def test_text_score_increases_with_word_frequency() -> None:
 
 
 def marked(text: str, words: str) -> list[str]:
-    found = text_snippet(normalize_text(text), [word.text_pattern() for word in parse_query(words)])
+    found = text_snippet(
+        normalize_text(text), [word.text_pattern() for word in parse_query(words)]
+    )
     assert len(found.text) <= MAX_SNIPPET_CHARS
     assert "\n" not in found.text
     return [found.text[start : start + length] for start, length in found.places]

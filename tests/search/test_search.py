@@ -110,7 +110,9 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
 async def test_failed_indexer_raises_instead_of_returning_no_results(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(search, "FIRST_SEARCH_TIMEOUT_S", 60)  # however long its process takes to fail
+    monkeypatch.setattr(
+        search, "FIRST_SEARCH_TIMEOUT_S", 60
+    )  # however long its process takes to fail
     put(kept.repository, "/a.txt", b"x")
     found = made(kept, tmp_path / "missing")
     task = asyncio.create_task(found.run())

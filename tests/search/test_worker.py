@@ -52,7 +52,9 @@ def test_worker_recovers_after_a_crash_or_timeout(worker: IndexerProcess) -> Non
     assert pid(worker) != before
 
 
-def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: IndexerProcess) -> None:
+def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(
+    worker: IndexerProcess,
+) -> None:
     worker.call("put", [(b"a.txt", b"")], (), (b"", None), b"here")
     before = pid(worker)
     worker.stop_if_file_is_lost()

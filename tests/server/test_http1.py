@@ -11,8 +11,8 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.state.caller_limits import MemoryBudget
-from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
 from aeorsync.runtime.long_body import ASGI_EXTENSION
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
 from aeorsync.server import http1
 from aeorsync.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.wire import limits

@@ -19,7 +19,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.core import modes
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceListBuilder
+from aeorsync.core.chunks.manifest import MAX_EXTRA_CHUNKS, MIN_AVERAGE_CHUNK, ReferenceListBuilder
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.merge import visible_versions

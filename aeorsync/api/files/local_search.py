@@ -118,7 +118,9 @@ def search_locally(
     return SearchReply(
         items=items,
         next=None if cursor is None else positions.encrypt_value(_cursor_purpose(node), cursor),
-        indexed=index.indexed_fraction if request.access.is_unrestricted else float(index.was_fully_indexed),
+        indexed=index.indexed_fraction
+        if request.access.is_unrestricted
+        else float(index.was_fully_indexed),
     )
 
 

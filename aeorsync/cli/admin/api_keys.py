@@ -145,7 +145,9 @@ def revoke(
     if found["is_current"]:
         confirm("This is the key you are using. Revoke it?", is_agreed=yes)
     else:
-        confirm_at_terminal(f"Revoke the key {escape_unprintable(name)} permanently?", is_agreed=yes)
+        confirm_at_terminal(
+            f"Revoke the key {escape_unprintable(name)} permanently?", is_agreed=yes
+        )
     query = urlencode({"with_made": str(with_made).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _render_revoked_key)

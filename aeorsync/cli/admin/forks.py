@@ -98,7 +98,8 @@ def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
 def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
-        f"Delete the fork {escape_unprintable(fork)}? Its changes cannot be restored.", is_agreed=yes
+        f"Delete the fork {escape_unprintable(fork)}? Its changes cannot be restored.",
+        is_agreed=yes,
     )
     run_with_client(caller.node, lambda client: client.abandon(fork))
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
@@ -121,7 +122,9 @@ def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
 def _render_fork_changes(reply: JsonResponse) -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
     lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in reply["items"]]
-    return [Text(escape_unprintable(line)) for line in lines] or [Text("nothing was changed", "dim")]
+    return [Text(escape_unprintable(line)) for line in lines] or [
+        Text("nothing was changed", "dim")
+    ]
 
 
 def _to_json(found: object) -> Any:  # noqa: ANN401  # any JSON

@@ -38,7 +38,9 @@ def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -
         # The change itself has succeeded, so a failed check must not fail the command.
         with suppress(CommandError, BadRequestError, NotFoundError):
             if problem := _describe_mismatch(node, parse(text)):
-                print_lines(Text(escape_unprintable(f"warning: {what} {problem}"), "yellow"), err=True)
+                print_lines(
+                    Text(escape_unprintable(f"warning: {what} {problem}"), "yellow"), err=True
+                )
 
 
 def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:

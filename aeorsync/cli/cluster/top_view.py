@@ -83,7 +83,9 @@ class NodeRow:
             Text(presence, PRESENCE_COLORS.get(presence, "")),
             Text(format_lag(node)),
             Text(_format_transfer_speed(link)),
-            Text(escape_unprintable("; ".join(limits)) if limits else "everything" if link else ""),
+            Text(
+                escape_unprintable("; ".join(limits)) if limits else "everything" if link else ""
+            ),
         )
         self.note = _format_transfer_progress(link) or (
             "" if self.is_paused else escape_unprintable(node["reason"] or "")
@@ -480,7 +482,8 @@ class ConflictList(Screen[None]):
     async def _load(self) -> None:
         self._conflicts, self._selected = await self._client.conflicts(), None
         lines = [
-            Text(f"{escape_unprintable(one.path)}  {describe_conflict(one)}") for one in self._conflicts
+            Text(f"{escape_unprintable(one.path)}  {describe_conflict(one)}")
+            for one in self._conflicts
         ]
         head = "Conflicts: Enter shows the versions of one" if lines else "No conflicts"
         self._show(head, lines)
@@ -507,7 +510,9 @@ class ConflictList(Screen[None]):
         async def resolve() -> None:
             done = await self._client.resolve(conflict.path, version.id, if_match=conflict.etag)
             self._last_resolved = conflict.path, done.version
-            self.notify(f"{escape_unprintable(conflict.path)} is resolved; press u to undo", markup=False)
+            self.notify(
+                f"{escape_unprintable(conflict.path)} is resolved; press u to undo", markup=False
+            )
             await self._load()
 
         self._run_in_background(resolve)

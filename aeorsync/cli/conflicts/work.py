@@ -181,7 +181,9 @@ def keep_both(
         for one in done:
             if not one.copies:
                 print_lines(
-                    Text(f"{escape_unprintable(one.path)}: resolved; there was no other version to save")
+                    Text(
+                        f"{escape_unprintable(one.path)}: resolved; there was no other version to save"
+                    )
                 )
             for copy in one.copies:
                 text = f"the other version is now {escape_unprintable(copy.path)}"
@@ -237,7 +239,10 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
             print_lines(Text(f"{escape_unprintable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
                 print_lines(
-                    Text(f"  {escape_unprintable(copy.path)} is kept because it was modified", "yellow")
+                    Text(
+                        f"  {escape_unprintable(copy.path)} is kept because it was modified",
+                        "yellow",
+                    )
                 )
     _report_failures(failed, "reopened")
 
@@ -435,7 +440,9 @@ def format_version_line(version: ConflictVersion) -> Text:
 
 
 def _render_conflict(conflict: Conflict) -> Iterable[Text]:
-    yield Text.assemble((escape_unprintable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
+    yield Text.assemble(
+        (escape_unprintable(conflict.path), "bold"), f": {describe_conflict(conflict)}"
+    )
     for at, version in enumerate(conflict.versions, 1):
         yield Text(f"\n{at}  ") + format_version_line(version)
         yield Text(f"   version {escape_unprintable(version.id)}", "dim")
@@ -447,7 +454,9 @@ def _render_conflict(conflict: Conflict) -> Iterable[Text]:
 
 def describe_conflict(conflict: Conflict) -> str:
     """Return why a path has several versions, in a few words."""
-    return escape_unprintable(_CONFLICT_DESCRIPTIONS.get(conflict.conflict_type, conflict.conflict_type))
+    return escape_unprintable(
+        _CONFLICT_DESCRIPTIONS.get(conflict.conflict_type, conflict.conflict_type)
+    )
 
 
 def _is_below(path: str, where: ServerPath) -> bool:

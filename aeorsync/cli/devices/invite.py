@@ -296,13 +296,16 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager") -> None:
 def _print_invitation(invitation: JsonResponse) -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
     print_lines(
-        Text.assemble("On the other computer:  ", (escape_unprintable(invitation["command"]), "bold"))
+        Text.assemble(
+            "On the other computer:  ", (escape_unprintable(invitation["command"]), "bold")
+        )
     )
     if invitation["url"].startswith("http:"):
         from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
         print_lines(
-            Text(UNENCRYPTED_WARNING.format(escape_unprintable(invitation["url"])), "yellow"), err=True
+            Text(UNENCRYPTED_WARNING.format(escape_unprintable(invitation["url"])), "yellow"),
+            err=True,
         )
     text = f"The code works once, until {until:%H:%M}."
     if invitation["path"] is None or not sys.stdout.isatty():

@@ -32,7 +32,9 @@ def print_diff(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) -> Non
         print_lines(Text(f"{old_name} and {new_name} differ only in line endings"))
     else:
         for line in difflib.unified_diff(old_lines, new_lines, old_name, new_name, lineterm=""):
-            print_lines(Text(escape_unprintable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
+            print_lines(
+                Text(escape_unprintable(line.replace("\t", "    ")), _COLOURS.get(line[:1], ""))
+            )
 
 
 def _split_text_lines(body: bytes) -> list[str] | None:

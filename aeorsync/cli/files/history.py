@@ -117,7 +117,9 @@ def history(
         as_json=caller.as_json,
     )
     if found.no_timeline_reason:
-        print_lines(Text(f"note: {escape_unprintable(found.no_timeline_reason)}", "yellow"), err=True)
+        print_lines(
+            Text(f"note: {escape_unprintable(found.no_timeline_reason)}", "yellow"), err=True
+        )
 
 
 class _PathHistory(NamedTuple):
@@ -229,7 +231,9 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
     for one in reply.get("earlier_paths", ()):
-        yield Text(f"Moved from {escape_unprintable(one['path'])} {format_moment(one['moved_at'])}")
+        yield Text(
+            f"Moved from {escape_unprintable(one['path'])} {format_moment(one['moved_at'])}"
+        )
     if target := reply.get("moved_to"):
         command = shlex.join(["aeorsync", "history", target])
         yield Text(f"It was moved. Its history continues: {escape_unprintable(command)}")

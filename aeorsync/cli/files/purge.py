@@ -387,7 +387,8 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [
-        (format_time(int(one["purged_at"])), escape_unprintable(str(one["path"]))) for one in reply["items"]
+        (format_time(int(one["purged_at"])), escape_unprintable(str(one["path"])))
+        for one in reply["items"]
     ]
     head, *lines = aligned_lines(("PURGED", "PATH"), rows)
     drawn = [head]

@@ -123,4 +123,6 @@ def _warn_if_incomplete(found: "Found") -> None:
         print_lines(Text(part, "yellow"), err=True)
     for node in found.unanswered:
         who = escape_unprintable(node.name or str(node.node_id))
-        print_lines(Text(f"{who} did not respond: {escape_unprintable(node.reason)}", "yellow"), err=True)
+        print_lines(
+            Text(f"{who} did not respond: {escape_unprintable(node.reason)}", "yellow"), err=True
+        )

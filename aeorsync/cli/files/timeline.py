@@ -37,7 +37,9 @@ def timeline_lines(
     """Yield a line for each entry, and the commands that undo damage or, if asked, any entry."""
     entries = timeline.entries
     if not entries:
-        yield Text(f"No changes to files in {escape_unprintable(timeline.path)} are known for that time.")
+        yield Text(
+            f"No changes to files in {escape_unprintable(timeline.path)} are known for that time."
+        )
         return
     rows = [(format_moment(entry.began_at), _format_authors(entry), "") for entry in entries]
     heading, *starts = aligned_lines(_HEADINGS, rows)

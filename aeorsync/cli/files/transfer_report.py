@@ -94,7 +94,10 @@ class TransferReport:
             print_lines(Text(f"note: {note}", "yellow"), err=True)
         if self.problems:
             for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
-                print_lines(Text(f"{escape_unprintable(path)}: {escape_unprintable(reason)}", "yellow"), err=True)
+                print_lines(
+                    Text(f"{escape_unprintable(path)}: {escape_unprintable(reason)}", "yellow"),
+                    err=True,
+                )
             text = f"{format_count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
 

@@ -25,7 +25,9 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
         state = "paused" if not peer.get("enabled", True) else str(peer["state"])
         called = escape_unprintable(peer_name(peer))
         others = (peer.get("name"), peer["address"], peer["node_id"])
-        names = dict.fromkeys([called, *(escape_unprintable(str(other)) for other in others if other)])
+        names = dict.fromkeys(
+            [called, *(escape_unprintable(str(other)) for other in others if other)]
+        )
         name = Text("\n".join(names))
         name.stylize("bold", 0, len(called))
         rows.add_row(

@@ -115,5 +115,6 @@ def join_printable(texts: Iterable[str]) -> str:
 def skipped_private_lines(roots: Iterable[str]) -> list[Text]:
     """Return a line for each private folder that a node has left out of a restore."""
     return [
-        Text(f"  {escape_unprintable(root)} is private and was left unchanged", "yellow") for root in roots
+        Text(f"  {escape_unprintable(root)} is private and was left unchanged", "yellow")
+        for root in roots
     ]

@@ -112,7 +112,9 @@ def _record_of(
                 raise CommandError(escape_unprintable(text), Exit.DATA_LOCKED)
             if _is_another_folder(record, local):
                 text = f"{local} is not the folder that was synced; is its disk mounted?"
-                raise CommandError(escape_unprintable(f"{text} Nothing was changed"), Exit.FOLDER_GONE)
+                raise CommandError(
+                    escape_unprintable(f"{text} Nothing was changed"), Exit.FOLDER_GONE
+                )
             return record
     for _, note in own:
         text = f"{local} is synced with {note.url}{note.path}, not with {where.path}"

@@ -46,7 +46,9 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         print_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
-    rows = [(escape_unprintable(name) or Text("(not made with this key)", "yellow"),) for name in names]
+    rows = [
+        (escape_unprintable(name) or Text("(not made with this key)", "yellow"),) for name in names
+    ]
     print_lines(*aligned_lines(("NAME",), rows))
 
 
@@ -106,7 +108,9 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
         await vault.remove_slots(store.node, await chosen(store))
 
     _run_on_store(where, chosen)
-    confirm(escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
+    confirm(
+        escape_unprintable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed
+    )
     _run_on_store(where, take_back)
     if as_json:
         print_json({"path": where.path, "removed": name})
@@ -206,7 +210,9 @@ def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
 def say_wrapped(text: str, command: str | None = None) -> None:
     """Print a paragraph that fits the terminal, and below it a command to copy."""
     width = min(shutil.get_terminal_size().columns, 80) - 1
-    lines = textwrap.wrap(escape_unprintable(text), width, break_long_words=False, break_on_hyphens=False)
+    lines = textwrap.wrap(
+        escape_unprintable(text), width, break_long_words=False, break_on_hyphens=False
+    )
     print_lines(*map(Text, lines))
     if command is not None:
         print_lines(Text(f"    {command}", "cyan"))

@@ -62,7 +62,11 @@ from aeorsync.folder.model.events import Event
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
-from aeorsync.runtime.resources import retain_freed_memory, reduce_gc_frequency, limit_malloc_arenas
+from aeorsync.runtime.resources import (
+    limit_malloc_arenas,
+    reduce_gc_frequency,
+    retain_freed_memory,
+)
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer

@@ -154,7 +154,9 @@ class PrivateServer:
             return self.root
         if encrypted_path.startswith(f"{self._store}/"):
             with suppress(ForgedError):
-                return f"{self.root}/{self.key.decrypt_path(encrypted_path[len(self._store) + 1 :])}"
+                return (
+                    f"{self.root}/{self.key.decrypt_path(encrypted_path[len(self._store) + 1 :])}"
+                )
         return None
 
     @contextmanager

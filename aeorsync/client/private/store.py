@@ -135,7 +135,9 @@ class EncryptedStore:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
         if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
-        return replace(listed, version=str(MarkedId(strip_mark(listed.version), {}, flaw=REPLAYED)))
+        return replace(
+            listed, version=str(MarkedId(strip_mark(listed.version), {}, flaw=REPLAYED))
+        )
 
     async def look_up(
         self, path: str, state: VersionSelector = CURRENT_STATE, max_size: int = _HEADER_READ_SIZE

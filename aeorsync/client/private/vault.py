@@ -25,8 +25,8 @@ from aeorsync.core.private.slots import (
     NONCE_SIZE,
     SALT_SIZE,
     Kdf,
-    PassphraseKeys,
     KeySlot,
+    PassphraseKeys,
     generated_passphrase,
 )
 from aeorsync.errors import (

@@ -17,7 +17,12 @@ from typing import Final
 
 from aeorsync.cluster.acknowledgements.voters import Nodes, PeerPositions, QuorumExclusions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.core.replication.consistency import Level, required_voters, is_level_satisfied, strictest
+from aeorsync.core.replication.consistency import (
+    Level,
+    is_level_satisfied,
+    required_voters,
+    strictest,
+)
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
 from aeorsync.storage.commit.draft import Draft
 

@@ -21,11 +21,16 @@ import msgspec
 
 from aeorsync.cluster.peers.records import LinkRecord, PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import (
+    Availability,
     DetectorSettings,
     FailureDetector,
-    Availability,
 )
-from aeorsync.core.replication.peer_state import ClockEstimate, ConnectionEvent, ConnectionState, next_state
+from aeorsync.core.replication.peer_state import (
+    ClockEstimate,
+    ConnectionEvent,
+    ConnectionState,
+    next_state,
+)
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 

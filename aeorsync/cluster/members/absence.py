@@ -60,7 +60,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
 from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
-from aeorsync.core.tree.diff import RemoteTreeWalk, Difference
+from aeorsync.core.tree.diff import Difference, RemoteTreeWalk
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import PeerClient

@@ -29,10 +29,10 @@ from aeorsync.core.replication.knowledge import (
     Knowledge,
     acknowledged_knowledge,
     deleted_at_ms,
-    is_tombstone,
     is_subset,
-    knows_all_versions,
+    is_tombstone,
     knows_all_ancestors,
+    knows_all_versions,
     to_vector,
 )
 from aeorsync.core.versions import Entry, decode_entry

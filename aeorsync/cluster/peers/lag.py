@@ -105,5 +105,7 @@ def _has_more(peer: PeerState, now_ms: int) -> bool:
     """Return whether the link is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
-    is_soon = peer.state == ConnectionState.ACTIVE.value or now_ms - peer.since < RECONNECT_GRACE_MS
+    is_soon = (
+        peer.state == ConnectionState.ACTIVE.value or now_ms - peer.since < RECONNECT_GRACE_MS
+    )
     return peer.behind_since is not None and is_soon

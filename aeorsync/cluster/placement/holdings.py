@@ -240,7 +240,9 @@ class Holdings:
         has_past = HISTORY_FETCHED_FOR.read(self.repository) == self._placement.digest
         with self.repository.view() as view:
             roots = kept_roots(self.repository) if ours else ()
-            then = get_from_trees(roots, partial(_node_if_here, view), (wanted[at][0] for at in ours))
+            then = get_from_trees(
+                roots, partial(_node_if_here, view), (wanted[at][0] for at in ours)
+            )
             for at in ours:
                 key, whole = wanted[at]
                 entry = view.entry(key)

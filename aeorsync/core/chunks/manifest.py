@@ -1,8 +1,8 @@
 """Stores long reference lists as chunks of their own.
 
-A file's chunk list is kept inline while it has at most `MAX_INLINE_REFS` references. A longer list is cut
-into *pieces*; each piece is stored like any chunk, and the entry keeps references to the pieces.
-Repeated until the list is short, this gives a shallow tree (`Content.depth` levels):
+A file's chunk list is kept inline while it has at most `MAX_INLINE_REFS` references. A longer list
+is cut into *pieces*; each piece is stored like any chunk, and the entry keeps references to the
+pieces. Repeated until the list is short, this gives a shallow tree (`Content.depth` levels):
 
     depth 0    refs -> data chunks
     depth 1    refs -> pieces -> data chunks
@@ -18,7 +18,8 @@ Every list made here keeps these rules, and lists from peers are checked for the
 
 1. A piece has 1 to 128 references, and covers exactly the bytes its parent states.
 2. No reference covers zero bytes.
-3. From any data chunk on, N bytes lie in at most N / `MIN_AVERAGE_CHUNK` + `MAX_EXTRA_CHUNKS` chunks. Our own chunks
+3. From any data chunk on, N bytes lie in at most N / `MIN_AVERAGE_CHUNK` + `MAX_EXTRA_CHUNKS`
+chunks. Our own chunks
    have 64 KiB or more, but for the last. Without this rule a few pieces that name each other over
    and over would make a file of billions of chunks.
 """

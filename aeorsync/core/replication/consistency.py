@@ -54,7 +54,9 @@ def required_voters(level: Level, voters: int) -> int:
     return {"eventual": 0, "quorum": voters // 2 + 1, "strong": voters}[level]
 
 
-def is_level_satisfied(level: Level, holders: AbstractSet[int], voters: AbstractSet[int], own: int) -> bool:
+def is_level_satisfied(
+    level: Level, holders: AbstractSet[int], voters: AbstractSet[int], own: int
+) -> bool:
     """Whether the nodes that hold a write satisfy a consistency level.
 
     Only ``holders`` that are ``voters`` count. A numeric level counts *other* nodes, so it

@@ -85,7 +85,9 @@ def render_state_diagram() -> str:
         for after in ConnectionState
         if (state, after) in arrows
     ]
-    return "\n".join(("stateDiagram-v2", f"    [*] --> {ConnectionState.DISCONNECTED.value}", *lines))
+    return "\n".join(
+        ("stateDiagram-v2", f"    [*] --> {ConnectionState.DISCONNECTED.value}", *lines)
+    )
 
 
 def render_event_legend() -> str:

@@ -23,7 +23,13 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NO_AUTHOR
-from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, DamageKind, time_of, without_extension
+from aeorsync.core.timeline.changes import (
+    MAX_GAP_MS,
+    DamageKind,
+    FileChange,
+    time_of,
+    without_extension,
+)
 
 MAX_ENTRY_MS: Final = 15 * 60_000
 """Maximum duration of an entry that is not damage."""
@@ -148,7 +154,9 @@ def _is_damage(run: Sequence[CommitStep], file_count: int) -> bool:
     )
 
 
-def _split_damage_run(run: list[CommitStep], file_count: int) -> Iterator[tuple[list[CommitStep], bool]]:
+def _split_damage_run(
+    run: list[CommitStep], file_count: int
+) -> Iterator[tuple[list[CommitStep], bool]]:
     """Yield the parts of a run that are damage, each with whether a cut precedes it."""
     waiting, work = [(run, False)], 0
     while waiting:
@@ -209,7 +217,9 @@ def _destroyed_file_keys(step: CommitStep) -> set[bytes]:
     }
 
 
-def _without_leading_edits(run: list[CommitStep], steps: Sequence[CommitStep], file_count: int) -> list[CommitStep]:
+def _without_leading_edits(
+    run: list[CommitStep], steps: Sequence[CommitStep], file_count: int
+) -> list[CommitStep]:
     """Return a burst without its first edits, if they are few and the rest only deletes."""
     is_edit = ({one.harm for one in step.changes} == {"overwritten"} for step in run)
     first = next((at for at, edit in enumerate(is_edit) if not edit), 0)

@@ -2,13 +2,13 @@
 
 `diff` compares two local trees. The nodes of a peer's tree must be requested.
 
-A `RemoteTreeWalk` traverses the peer's tree from its root. It lists the nodes that it needs next, and the
-caller requests them and passes them in. Each node is compared with the local tree. A subtree that
-also exists locally is skipped, the children of any other node are requested next, and the keys of
-a leaf are compared. All pending nodes are requested together, so a descent takes about one round
-trip per level of the peer's tree, and reads O(differences * height) nodes. It uses neither a clock
-nor a network. The local tree may change between two steps. Each reported difference existed at the
-time of its comparison.
+A `RemoteTreeWalk` traverses the peer's tree from its root. It lists the nodes that it needs next,
+and the caller requests them and passes them in. Each node is compared with the local tree. A
+subtree that also exists locally is skipped, the children of any other node are requested next, and
+the keys of a leaf are compared. All pending nodes are requested together, so a descent takes about
+one round trip per level of the peer's tree, and reads O(differences * height) nodes. It uses
+neither a clock nor a network. The local tree may change between two steps. Each reported
+difference existed at the time of its comparison.
 
 The peer is not trusted. Each node is verified against its id and by `core.tree.check`, so an
 accepted node belongs to the only tree that has this root. Ids are hashes and levels decrease, so a

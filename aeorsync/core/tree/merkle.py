@@ -27,8 +27,8 @@ from blake3 import blake3
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import (
-    EMPTY_ROOT,
     EMPTY_NODE,
+    EMPTY_ROOT,
     Node,
     Reader,
     child_count,

@@ -85,7 +85,11 @@ class RootId(msgspec.Struct, frozen=True):
         if not self.folder_id:
             return is_as_before
         if found.folder_id != self.folder_id:
-            return not found.folder_id and is_as_before and mounts.is_linux_native(mounts.file_system_type(folder))
+            return (
+                not found.folder_id
+                and is_as_before
+                and mounts.is_linux_native(mounts.file_system_type(folder))
+            )
         if is_as_before:
             return True
         kind = mounts.file_system_type(folder)
@@ -113,7 +117,9 @@ def is_replaced(folder: int, folder_id: str) -> bool:
     try:
         os.stat(ID_FILE, dir_fd=folder, follow_symlinks=False)
     except OSError as error:
-        return isinstance(error, FileNotFoundError) and not mounts.is_linux_native(mounts.file_system_type(folder))
+        return isinstance(error, FileNotFoundError) and not mounts.is_linux_native(
+            mounts.file_system_type(folder)
+        )
     return False
 
 

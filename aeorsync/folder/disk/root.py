@@ -147,7 +147,9 @@ class SafeRoot:
     @cached_property
     def has_reliable_sync(self) -> bool:
         """Whether `sync` makes everything durable and reports errors; if not, use fsync."""
-        return durable.syncfs_reports_errors() and mounts.honors_syncfs(mounts.file_system_type(self._handle))
+        return durable.syncfs_reports_errors() and mounts.honors_syncfs(
+            mounts.file_system_type(self._handle)
+        )
 
     @cached_property
     def preserves_names(self) -> bool:

@@ -5,9 +5,9 @@
 
 The pool limits the number of working threads, not counting threads that wait for a remote server.
 Disk waits are short, but a remote server may block threads for a long time and stall all other
-work. A thread that calls a remote server therefore declares it (`waiting_for_remote`), and another thread
-replaces it meanwhile. When the thread resumes, the pool has a surplus thread, which exits after
-its current call.
+work. A thread that calls a remote server therefore declares it (`waiting_for_remote`), and another
+thread replaces it meanwhile. When the thread resumes, the pool has a surplus thread, which exits
+after its current call.
 
 A simulation replaces the worker pool with one that runs everything in a single thread, in an order
 that the simulation chooses.

@@ -34,7 +34,9 @@ def is_open_for_writing(handle: int) -> bool:
     """
     if not _is_read_lease_refused(handle):
         return False
-    return not mounts.leases_depend_on_server(mounts.file_system_type(handle)) or _has_local_writer(handle)
+    return not mounts.leases_depend_on_server(
+        mounts.file_system_type(handle)
+    ) or _has_local_writer(handle)
 
 
 def ensure_next_write_updates_times(handle: int) -> None:

@@ -8,12 +8,12 @@
 Names are single components in open folders. A rename is visible immediately, and durable after
 `durable.sync_open_folder` of the folders.
 
-Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_no_replace` creates a
-hard link and removes the old name, which is equally safe for files, and `exchange` raises
-`ExchangeUnsupportedError`. Some also lack hard links (exFAT through FUSE, phones, some SMB servers), and
-folders can never be linked. In these cases `rename_no_replace` checks that the name is free and then
-renames. If another program creates a file with that name in the microseconds between, that file is
-lost. These file systems offer no safer call.
+Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_no_replace`
+creates a hard link and removes the old name, which is equally safe for files, and `exchange`
+raises `ExchangeUnsupportedError`. Some also lack hard links (exFAT through FUSE, phones, some SMB
+servers), and folders can never be linked. In these cases `rename_no_replace` checks that the name
+is free and then renames. If another program creates a file with that name in the microseconds
+between, that file is lost. These file systems offer no safer call.
 """
 
 import ctypes
@@ -69,8 +69,8 @@ def rename_no_replace(folder: int, name: str, to_folder: int, to_name: str) -> i
 def exchange(folder: int, name: str, to_folder: int, to_name: str) -> None:
     """Atomically swap two files or folders.
 
-    Raises `ExchangeUnsupportedError` if the file system does not support this, and `OSError` if a name does
-    not exist or the call fails. In both cases nothing was changed.
+    Raises `ExchangeUnsupportedError` if the file system does not support this, and `OSError` if a
+    name does not exist or the call fails. In both cases nothing was changed.
     """
     if not _try_renameat2(folder, name, to_folder, to_name, _EXCHANGE):
         raise ExchangeUnsupportedError(errno.EOPNOTSUPP, "this file system cannot swap two names")

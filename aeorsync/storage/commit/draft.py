@@ -239,7 +239,10 @@ class Draft:
         self._read_subtrees.add(key)
         if is_within(self._first_edited(key), key):
             return self.entry(key) is None and not self.has_inside(key)
-        return not is_within(self._live.first_key_from(key), key) and self._original_entry(key) is None
+        return (
+            not is_within(self._live.first_key_from(key), key)
+            and self._original_entry(key) is None
+        )
 
     @property
     def _sorted_edited_keys(self) -> list[bytes]:
@@ -568,7 +571,9 @@ class Draft:
             before=before,
             after=after,
             nodes={**live.new_bodies, **dead.new_bodies},
-            dropped=(live.dropped | dead.dropped) - live.new_bodies.keys() - dead.new_bodies.keys(),
+            dropped=(live.dropped | dead.dropped)
+            - live.new_bodies.keys()
+            - dead.new_bodies.keys(),
             changes=changes,
             conflicts=self._conflicts | marks.found,
         )

@@ -112,7 +112,9 @@ class TreeRetention:
         """Whether every node of a live tree and of its tombstone tree is stored locally."""
         with self._cache.view() as view:
             return all(
-                root == EMPTY_ROOT or _WHOLE.at(root.hex()).read(self._store) or self._walk(here, root)
+                root == EMPTY_ROOT
+                or _WHOLE.at(root.hex()).read(self._store)
+                or self._walk(here, root)
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 

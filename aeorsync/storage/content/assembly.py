@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from aeorsync.core.chunks.manifest import MIN_AVERAGE_CHUNK, MAX_EXTRA_CHUNKS, ReferenceListBuilder
+from aeorsync.core.chunks.manifest import MAX_EXTRA_CHUNKS, MIN_AVERAGE_CHUNK, ReferenceListBuilder
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError

@@ -12,7 +12,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.restore_marker import RESTORED_BASE
-from aeorsync.core.timeline.changes import Action, FileChange, DamageKind
+from aeorsync.core.timeline.changes import Action, DamageKind, FileChange
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version

@@ -75,6 +75,9 @@ def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
 def private_root_at(view: View, path: TreePath) -> TreePath | None:
     """Return the root of the private folder whose marker file or store is exactly this path."""
     for root in {path, path if name(path) == SUFFIX else TreePath(path.removesuffix(SUFFIX))}:
-        if name(root) and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF_FILE}"))) is not None:
+        if (
+            name(root)
+            and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF_FILE}"))) is not None
+        ):
             return root
     return None

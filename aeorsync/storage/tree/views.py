@@ -19,7 +19,7 @@ from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.merkle import EditResult
-from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, Reader, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, Reader, child_id, decode_node
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from aeorsync.adapters.aeordb.book import AeordbPeerBook
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.cluster.links.status import PeerPresence
-from aeorsync.core.replication.failure_detector import DetectorSettings, Availability
+from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
 from tests.tools.simulation.loop import Loop

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.cluster.links.registry import PresenceWatch
 from aeorsync.cluster.links.status import OFFER_MS, LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.core.replication.failure_detector import DetectorSettings, Availability
+from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, linked, settled, status

@@ -6,9 +6,9 @@ from itertools import accumulate
 import pytest
 
 from aeorsync.core.chunks.manifest import (
-    MIN_AVERAGE_CHUNK,
-    MAX_INLINE_REFS,
     MAX_EXTRA_CHUNKS,
+    MAX_INLINE_REFS,
+    MIN_AVERAGE_CHUNK,
     ReferenceListBuilder,
     check_piece,
     data_references,
@@ -21,7 +21,9 @@ from aeorsync.errors import CorruptError
 Pairs = list[tuple[bytes, int]]
 
 
-@pytest.mark.parametrize("count", [0, 1, MAX_INLINE_REFS, MAX_INLINE_REFS + 1, 129, 700, 3000, 9000])
+@pytest.mark.parametrize(
+    "count", [0, 1, MAX_INLINE_REFS, MAX_INLINE_REFS + 1, 129, 700, 3000, 9000]
+)
 def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(count: int) -> None:
     content, shelf = build(pairs := some(count, seed=count))
     assert (content.depth == 0) == (shelf == {}) == (count <= MAX_INLINE_REFS)
@@ -110,8 +112,13 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
     found: list[tuple[int, bytes, int]] = []
     with pytest.raises(CorruptError, match="more chunks"):
         found.extend(data_references(content, shelf.__getitem__))
-    assert sorted(manifest_piece_ids(content, shelf.__getitem__)) == sorted(shelf)  # each is listed once
-    assert sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + MAX_EXTRA_CHUNKS)) == MAX_EXTRA_CHUNKS
+    assert sorted(manifest_piece_ids(content, shelf.__getitem__)) == sorted(
+        shelf
+    )  # each is listed once
+    assert (
+        sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + MAX_EXTRA_CHUNKS))
+        == MAX_EXTRA_CHUNKS
+    )
     with pytest.raises(CorruptError, match="more chunks"):
         list(data_references(content, shelf.__getitem__, 10, 11 + MAX_EXTRA_CHUNKS))
 

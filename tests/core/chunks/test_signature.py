@@ -8,7 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.signature import apply_delta, check_signature, chunk_signature, encode_delta
+from aeorsync.core.chunks.signature import (
+    apply_delta,
+    check_signature,
+    chunk_signature,
+    encode_delta,
+)
 from aeorsync.errors import BadRequestError
 
 OLD = Random(1).randbytes(120_000)

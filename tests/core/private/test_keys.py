@@ -12,7 +12,7 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunker
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.core.private.seals import MarkedId
-from aeorsync.core.private.slots import Kdf, PassphraseKeys, KeySlot
+from aeorsync.core.private.slots import Kdf, KeySlot, PassphraseKeys
 from aeorsync.errors import BadRequestError, ForgedError
 
 KEY, OTHER = FolderKey(bytes(32)), FolderKey(bytes([1]) * 32)
@@ -32,7 +32,15 @@ def test_encrypted_path_is_valid_on_a_node_and_round_trips(names):
 def test_moved_respelled_foreign_or_unsafe_encrypted_names_are_rejected():
     moved = f"{KEY.encrypt_path('b')}/{KEY.encrypt_path('a/x').split('/')[1]}"
     respelled = KEY.encrypt_path("x")[:-1] + chr(ord(KEY.encrypt_path("x")[-1]) + 1)
-    for hidden in (moved, respelled, OTHER.encrypt_path("x"), KEY.encrypt_path(".."), "plain.txt", "é", "a+"):
+    for hidden in (
+        moved,
+        respelled,
+        OTHER.encrypt_path("x"),
+        KEY.encrypt_path(".."),
+        "plain.txt",
+        "é",
+        "a+",
+    ):
         with pytest.raises(ForgedError):
             KEY.decrypt_path(hidden)
 
@@ -100,8 +108,12 @@ def test_an_edit_is_later_than_what_it_was_made_from_whatever_the_clock_says(his
 @given(st.text(), HISTORIES)
 def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
     for said in (text, str(MarkedId(text, {1: 1})), f"{text}~!flaw"):
-        assert MarkedId.parse(str(MarkedId(said, history, 0o600))) == MarkedId(said, history, 0o600)
-        assert MarkedId.parse(str(MarkedId(said, history, flaw="bad"))) == MarkedId(said, {}, flaw="bad")
+        assert MarkedId.parse(str(MarkedId(said, history, 0o600))) == MarkedId(
+            said, history, 0o600
+        )
+        assert MarkedId.parse(str(MarkedId(said, history, flaw="bad"))) == MarkedId(
+            said, {}, flaw="bad"
+        )
 
 
 def test_many_deletions_are_split_across_records():

@@ -35,7 +35,9 @@ def vectors():
         "kdf.json": msgspec.json.encode(kdf).decode(),
         "slot": msgspec.json.encode(slot).decode(),
         "generated_passphrase_of_bytes_0_to_19": generated_passphrase(bytes(range(20))),
-        "names": {path: key.encrypt_path(path) for path in ("2026", "2026/may.txt", "é" * 127 + "/a")},
+        "names": {
+            path: key.encrypt_path(path) for path in ("2026", "2026/may.txt", "é" * 127 + "/a")
+        },
         "padded": {str(size): padded_size(size) for size in (4, 257, 1000, 65_537, 258_048)},
         "file": {
             "path": file.path,

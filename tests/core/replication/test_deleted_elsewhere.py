@@ -27,5 +27,7 @@ def test_later_edit_is_kept_and_forgotten_deletion_needs_a_user_decision(*, apar
     assert (
         decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.KEPT
     )
-    assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.USER_DECIDES
+    assert (
+        decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.USER_DECIDES
+    )
     assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.KEPT

@@ -6,9 +6,9 @@ import pytest
 
 from aeorsync.core.replication.failure_detector import (
     MAX_PHI,
+    Availability,
     DetectorSettings,
     FailureDetector,
-    Availability,
     phi,
 )
 

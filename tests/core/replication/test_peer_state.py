@@ -110,6 +110,7 @@ def test_the_diagram_has_an_arrow_for_every_cell_of_the_table() -> None:
         for event in line.partition(": ")[2].split(", ")
     }
     steps = (
-        (state, event, next_state(state, event)) for state, event in product(ConnectionState, ConnectionEvent)
+        (state, event, next_state(state, event))
+        for state, event in product(ConnectionState, ConnectionEvent)
     )
     assert drawn == {(s.value, after.value, e.name) for s, e, after in steps if after is not None}

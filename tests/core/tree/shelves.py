@@ -1,7 +1,7 @@
 """Trees in memory."""
 
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, child_id, decode_node
 
 
 class Shelf:

@@ -7,9 +7,9 @@ import pytest
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, child_positions
-from aeorsync.core.tree.diff import RemoteTreeWalk, LocalTree, check_node
+from aeorsync.core.tree.diff import LocalTree, RemoteTreeWalk, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
-from aeorsync.core.tree.nodes import EMPTY_ROOT, EMPTY_NODE, Node, encode_node
+from aeorsync.core.tree.nodes import EMPTY_NODE, EMPTY_ROOT, Node, encode_node
 from aeorsync.errors import BadRequestError
 from tests.core.tree.shelves import Shelf, differences
 

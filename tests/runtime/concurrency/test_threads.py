@@ -36,7 +36,9 @@ def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: ElasticThre
     assert pool.submit(lambda: 1).result(10) == 1
 
 
-def test_replacement_threads_are_limited(pool: ElasticThreadPool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replacement_threads_are_limited(
+    pool: ElasticThreadPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(threads, "_MAX_THREADS", 20)
     answer = threading.Event()
     asking = [pool.submit(lambda: ask(answer)) for _ in range(50)]

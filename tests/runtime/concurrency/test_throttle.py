@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.runtime.concurrency.throttle import BURST_S, TokenBucket, Throttle
+from aeorsync.runtime.concurrency.throttle import BURST_S, Throttle, TokenBucket
 
 
 async def test_concurrent_tasks_share_one_rate_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -33,7 +33,7 @@ async def test_without_a_limit_nobody_waits() -> None:
 async def test_removing_the_limit_releases_waiting_tasks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._SLICE_S", 0.01)
+    monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._MAX_SLEEP_S", 0.01)
 
     throttle = Throttle(1)
     waiting = asyncio.create_task(throttle.wait_for_bandwidth(1_000_000))

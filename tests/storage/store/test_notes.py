@@ -35,7 +35,10 @@ class Point(msgspec.Struct):
     ],
 )
 def test_note_encodings_are_stable(form: NoteEncoding[object], value: object, data: bytes) -> None:
-    store, kind = MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()), Notes("a", form)
+    store, kind = (
+        MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()),
+        Notes("a", form),
+    )
     assert kind.at("b").read(store) is None
     kind.at("b").write(store, value)
     assert store.note("a", "b") == data
