@@ -14,7 +14,7 @@ and existing files are treated as new.
 `folder.plan` calls `is_deletion` before it deletes anything on a server. Deleting a conflict copy
 discards only the version that the copy names, so the lookup condition is sufficient for conflict
 copies. A file that is missing on a server is deleted locally only if the server knows of the
-deletion (`folder.observe.unseen`). Between nodes, `core.replication.deleted_elsewhere` decides for
+deletion (`folder.observe.unseen`). Between nodes, `core.replication.remote_deletions` decides for
 versions and `core.storage_ownership` for file content.
 """
 

@@ -58,8 +58,8 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
 from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
+from aeorsync.core.replication.remote_deletions import FileOutcome, decide_outcome
 from aeorsync.core.tree.diff import Difference, RemoteTreeWalk
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
@@ -450,7 +450,7 @@ async def find_deleted(
                       also those that only the peer has and this node has deleted
         tombstones    find out which of these the peer has deleted
 
-    `core.replication.deleted_elsewhere` decides about each. The vector is requested first, so
+    `core.replication.remote_deletions` decides about each. The vector is requested first, so
     every version it covers is in the trees that are compared afterwards. Nothing is taken over.
     Each request is marked as a *look*, which a peer answers even while it exchanges nothing
     itself. ``apart`` says that the two were in different clusters until now.

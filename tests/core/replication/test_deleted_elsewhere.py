@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
+from aeorsync.core.replication.remote_deletions import FileOutcome, decide_outcome
 from aeorsync.core.versions import Entry
 from tests.core.strategies import version
 
