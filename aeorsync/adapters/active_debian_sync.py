@@ -23,7 +23,7 @@ from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core.addresses import DEFAULT_PORT, expand_address
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.sync_history import (
     DIRECTIONS,
     MAX_LIMIT,
@@ -256,7 +256,7 @@ def _with_console_errors(handler: Handler) -> Handler:
 async def show_status(call: Call) -> Json[ClusterStatus]:
     """Return the status of this node and of the replication in progress."""
     node, peers = call.node, await peer_states(call.node)
-    names = await bridge.run(node.member.names)
+    names = await blocking.run(node.member.names)
     kinds = {peer.compression.value for peer in peers} or {"zstd"}
     limits = [peer.bandwidth_limit for peer in peers]
     reply = ClusterStatus(
@@ -298,7 +298,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
 async def show_stats(call: Call) -> Json[ClusterStats]:
     """Return replication totals."""
     peers = await peer_states(call.node)
-    sums = (await bridge.run(call.node.sync_stats.history.sums)).values()
+    sums = (await blocking.run(call.node.sync_stats.history.sums)).values()
     size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
     speed = size * 1000 / took_ms if took_ms else 0.0
     reply = ClusterStats(
@@ -318,7 +318,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 @routes.add("GET", f"{_CLUSTER}/nodes")
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """List the peer connections, sorted by name."""
-    sums = await bridge.run(call.node.sync_stats.history.sums)
+    sums = await blocking.run(call.node.sync_stats.history.sums)
     found = [_to_cluster_node(peer, sums) for peer in await peer_states(call.node)]
     return json_response(
         ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id)))
@@ -444,8 +444,8 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
     query = Query.from_call(call)
     links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
-    names = {**await bridge.run(call.node.member.names), **links}
-    rows = await bridge.run(
+    names = {**await blocking.run(call.node.member.names), **links}
+    rows = await blocking.run(
         call.node.sync_stats.history.rows,
         peer=await _requested_peer_id(call.node, query.text("node") or ""),
         direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,

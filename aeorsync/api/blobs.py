@@ -66,7 +66,7 @@ from aeorsync.errors import (
     PreconditionError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
@@ -150,12 +150,12 @@ async def check_chunks(call: Call) -> Json[CheckReply] | Response:
         body = await call.bytes(limits.MAX_BLOBS_JSON, memory.reserve)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
             memory.reserve(2 * len(body))  # each parsed id is a separate object
-            ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
+            ids = list(dict.fromkeys(await blocking.run(parse_ids, body)))
             held = await _pin_chunks(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
             return Response(needed, media_type=IDS_TYPE)
         memory.reserve_for_json(body)
-        names = await bridge.run(_requested_hashes, call, body)
+        names = await blocking.run(_requested_hashes, call, body)
         held = await _pin_chunks(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
         return json_response(
@@ -171,7 +171,7 @@ async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
     """Pin the stored chunks that the caller may use for a day, and return them."""
     node, caller = call.node, call.caller
     usable = await node.files.chunk_access.filter_committable(caller.owner, caller.access, wanted)
-    return usable - await bridge.run(node.repository.pin_chunks, usable)
+    return usable - await blocking.run(node.repository.pin_chunks, usable)
 
 
 @routes.add(
@@ -183,7 +183,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     name = parse_hash(call.request.path_params["hash"])
     data = await _read_chunk_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
-    result = await bridge.run(_store_chunk, call, chunk)
+    result = await blocking.run(_store_chunk, call, chunk)
     before = await call.node.files.chunk_access.record_uploads(
         call.caller.owner, call.caller.access, [name]
     )
@@ -239,7 +239,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     query = Query.from_call(call)
     announced = call.request.headers.get(REMAINING_BYTES_HEADER, "")
     if announced.isdecimal() and len(announced) <= _MAX_SIZE_DIGITS:
-        await bridge.run(call.node.repository.store.disk_space.require, int(announced))
+        await blocking.run(call.node.repository.store.disk_space.require, int(announced))
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
@@ -272,7 +272,7 @@ async def download_by_hash(call: Call) -> Response:
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
     is_readable = bool(await node.files.chunk_access.filter_readable(access, [name]))
-    if is_readable and await bridge.run(_may_exist_in_cluster, node, name):
+    if is_readable and await blocking.run(_may_exist_in_cluster, node, name):
         with suppress(LostChunkError):
             data = await with_recovery(node, node.repository.plain_chunk, name)
             return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
@@ -327,7 +327,7 @@ async def _stream_signatures(
 ) -> AsyncIterator[bytes]:
     yield framing.encode(Kind.HEADER, pack_map({}))
     for at in range(0, len(names), _CHUNKS_PER_CALL):
-        yield await bridge.run(_encode_signatures, repository, names[at : at + _CHUNKS_PER_CALL])
+        yield await blocking.run(_encode_signatures, repository, names[at : at + _CHUNKS_PER_CALL])
     yield framing.encode(Kind.END, pack_map({}))
 
 
@@ -362,7 +362,7 @@ async def apply_recipes(call: Call) -> Json[RecipesReply]:
     permissions.require_writer(call)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         body = await call.bytes(limits.MAX_RECIPES, memory.reserve)
-        wanted = await bridge.run(_read_recipes, body)
+        wanted = await blocking.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
         allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, bases)
         refused: list[str] = []
@@ -370,7 +370,7 @@ async def apply_recipes(call: Call) -> Json[RecipesReply]:
             for at in range(0, len(wanted), _CHUNKS_PER_CALL):
                 group = wanted[at : at + _CHUNKS_PER_CALL]
                 permitted = [one for one in group if allowed.issuperset(one.bases)]
-                built = await bridge.run(_build_chunks, call.node.repository, permitted)
+                built = await blocking.run(_build_chunks, call.node.repository, permitted)
                 await receiver.add(list(built.values()))
                 refused += [one.id.hex() for one in group if one.id not in built]
         return json_response(RecipesReply(receiver.created + receiver.exists, refused))
@@ -435,14 +435,14 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     reject_unsupported_body(headers)
     body, memory, chunker = UploadBody(call, headers), call.memory, Chunker()
     _check_stretch_size(body.size)
-    await bridge.run(call.node.repository.store.disk_space.require, body.size)
+    await blocking.run(call.node.repository.store.disk_space.require, body.size)
     memory.reserve(UPLOAD_MEMORY_BYTES)
     names: list[str] = []
     size = 0
     async with ChunkReceiver(call, memory) as receiver:
         while not body.is_ended:
             piece = await body.read_head(PIECE_SIZE)
-            chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
+            chunks = await blocking.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
             memory.release(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)
             _check_stretch_size(size)

@@ -59,7 +59,7 @@ from aeorsync.errors import (
     PreconditionError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes import origins
 from aeorsync.storage.changes.batch import (
     Batch,
@@ -123,7 +123,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         else:
             body = await call.bytes(limits.MAX_BLOBS_JSON, memory.reserve)
             memory.reserve_for_json(body)
-            request = await bridge.run(_parse_json, call, body, chunks)
+            request = await blocking.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
         await call.stop_if_retry()
         denied = chunks.pending
@@ -134,17 +134,17 @@ async def commit(call: Call) -> Json[CommitReply]:
         # The writer thread checks each path again and blocks other writes, so cache the results.
         caller = replace(caller, access=caller.access.with_cache())
         checking = partial(build_change_batch, node, caller, request, chunks, denied)
-        changes = await (call.run_queued if caller.access.is_slow_to_check else bridge.run)(
+        changes = await (call.run_queued if caller.access.is_slow_to_check else blocking.run)(
             checking
         )
-        stated = await bridge.run(_validate_origins, node, request) if request.origins else []
+        stated = await blocking.run(_validate_origins, node, request) if request.origins else []
         step = _CommitOperation(
             node, permissions.feed_positions_for(call), request, changes, stated
         )
         reply = await call.commit(
             lambda by: node.repository.commit(step.run, by), step.stored_response
         )
-        return await bridge.run(step.add_position, reply)
+        return await blocking.run(step.add_position, reply)
 
 
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
@@ -190,7 +190,7 @@ async def _await_stored_response(node: Node, owner: bytes, name: str) -> Recorde
     """Return the stored response to a caller's write, waiting for it if it is running."""
     key = ResponseKey.derive(owner, name)
     await node.pending_requests.wait_until_finished(key.name)
-    return await bridge.run(find_stored_response, node, key)
+    return await blocking.run(find_stored_response, node, key)
 
 
 # Reading the request
@@ -255,7 +255,7 @@ async def _read_framed_commit(
     batches = read_frames(call, memory, limits.MAX_BLOBS_JSON)
     first, rest = await _read_header_frame(batches)
     memory.reserve(_PARSED_HEADER_FACTOR * len(first.payload))
-    request = await bridge.run(_parse_header, first, chunks)
+    request = await blocking.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
     async with ChunkReceiver(call, memory, chunks.note, flushes=False) as receiver:
         await receiver.add_frames(rest)

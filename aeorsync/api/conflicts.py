@@ -52,7 +52,7 @@ from aeorsync.errors import (
     ReadOnlyError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.permissions import has_visible_entries
 from aeorsync.storage.changes.resolve import (
     ConflictCopy,
@@ -115,7 +115,9 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 async def show_conflict(call: Call) -> Json[Meta]:
     """Get one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict_error(call.path).message)
-    return json_response(await bridge.run(_get_conflict, call.node, call.path, call.caller.access))
+    return json_response(
+        await blocking.run(_get_conflict, call.node, call.path, call.caller.access)
+    )
 
 
 def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
@@ -306,7 +308,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         with node.repository.view() as view:
             return find_resolved_conflict(view, path, version_id)
 
-    known = await bridge.run(find)
+    known = await blocking.run(find)
     if known is None:
         raise unknown
     files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
@@ -534,7 +536,7 @@ async def _await_decision(path: TreePath, submitted: "Future[Settled] | AeorErro
     try:
         if isinstance(submitted, AeorError):
             raise submitted
-        return await bridge.await_result(submitted)
+        return await blocking.await_result(submitted)
     except ReadOnlyError:
         raise
     except AeorError as error:
@@ -543,12 +545,12 @@ async def _await_decision(path: TreePath, submitted: "Future[Settled] | AeorErro
 
 async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths selected by the first attempt, so that a retry reports the same paths."""
-    selected = await bridge.run(_select_paths, call, request)
+    selected = await blocking.run(_select_paths, call, request)
     if request.prefix is None:
         return selected
     choice = IdempotentSteps(call, tuple[list[TreePath], bool])
     await choice.load_results([_SELECTION_STEP])
-    return await bridge.await_result(choice.commit(_SELECTION_STEP, lambda _: selected))
+    return await blocking.await_result(choice.commit(_SELECTION_STEP, lambda _: selected))
 
 
 def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:

@@ -54,7 +54,7 @@ from aeorsync.api.web.sse import (
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, parse, to_key
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
@@ -189,14 +189,14 @@ async def stream_events(call: Call) -> Response:
     query = Query.from_call(call)
     event_filter = _EventFilter.read(call)
     if event_filter.folder is not None and "*" in event_filter.folder:
-        await bridge.run(_require_folder, call, event_filter.folder)
+        await blocking.run(_require_folder, call, event_filter.folder)
     # Some `EventSource` libraries send the last event id as a parameter, in either spelling.
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
     position = (
         None
         if since is None
-        else await bridge.run(event_filter.resume_position, call.node.repository, since)
+        else await blocking.run(event_filter.resume_position, call.node.repository, since)
     )
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST_EVENTS) if position is None else 0
     return EventStream(
@@ -307,7 +307,7 @@ class _EventProducer:
             with closing(found):
                 return list(islice(found, count))
 
-        events = await bridge.run(read)
+        events = await blocking.run(read)
         return [*reversed(events), format_position(self._current_event_id())]
 
     @property

@@ -32,7 +32,7 @@ from aeorsync.api.web.sse import format_event
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change, Head
@@ -242,7 +242,7 @@ class SharedFeedReader:
         async with self._lock:
             page = self._pages.get(after)
             if page is None:
-                page = await bridge.run(read_page, self._repository, after, self._wall.now_ms())
+                page = await blocking.run(read_page, self._repository, after, self._wall.now_ms())
                 if page is not None and page.end > after:
                     self._cache_page(after, page)
         return page

@@ -12,7 +12,7 @@ from aeorsync.core.merge import discarded_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind, Version
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
@@ -85,11 +85,11 @@ async def fetch_missing_contents(
     node: Node, find: Callable[[], Iterable[Content]]
 ) -> list[Content]:
     """Fetch missing contents from peers. Return those that no reachable node has."""
-    missing = await bridge.run(lambda: list(_incomplete_contents(node, find())))
+    missing = await blocking.run(lambda: list(_incomplete_contents(node, find())))
     if missing:
         with suppress(UnavailableError):
             await node.member.snapshot_trees.fetch_contents(missing)
-        missing = await bridge.run(lambda: list(_incomplete_contents(node, missing)))
+        missing = await blocking.run(lambda: list(_incomplete_contents(node, missing)))
     return missing
 
 

@@ -35,7 +35,7 @@ from aeorsync.cluster.pull.fetch import fetch_contents, is_missing
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST, StoredChunk
@@ -80,7 +80,7 @@ class ContentFetcher:
         pause = RESTORE_PAUSE_S
         try:
             while True:
-                lost = await bridge.run(self._repository.damage.lost, RESTORE_BATCH_CHUNKS)
+                lost = await blocking.run(self._repository.damage.lost, RESTORE_BATCH_CHUNKS)
                 left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
@@ -95,11 +95,11 @@ class ContentFetcher:
 
     async def _restore_damaged_chunks(self, lost: Collection[bytes]) -> set[bytes]:
         """Fetch chunks in the background, with no timeout; return those that no peer has."""
-        await bridge.run(self._repository.store.retry, lost)
-        left = await bridge.run(self._repository.missing, lost)
+        await blocking.run(self._repository.store.retry, lost)
+        left = await blocking.run(self._repository.missing, lost)
 
         async def take(chunks: list[StoredChunk]) -> None:
-            left.difference_update(await bridge.run(self._store, chunks))
+            left.difference_update(await blocking.run(self._store, chunks))
 
         for remote in self.peers():
             if left:
@@ -189,7 +189,7 @@ class ContentFetcher:
         Each id maps to whether the chunk is to be stored after it arrives.
         """
         unasked = [name for name in dict.fromkeys(names) if name not in self._in_flight]
-        lacking = await bridge.run(self._find_missing_chunks, unasked)
+        lacking = await blocking.run(self._find_missing_chunks, unasked)
         return {name: stays for name, stays in lacking.items() if name not in self._in_flight}
 
     def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
@@ -226,7 +226,7 @@ class ContentFetcher:
         try:
             if kept:
                 store = self._repository.store
-                self._finish_pending_chunks(await bridge.run(store.retry, kept), waiting)
+                self._finish_pending_chunks(await blocking.run(store.retry, kept), waiting)
             remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last_sender))
             progress_at = now()
             while waiting:
@@ -261,7 +261,7 @@ class ContentFetcher:
             borrowed.borrow(lent)
             came = [chunk.id for chunk in lent]
             if len(lent) < len(whole):
-                came += await bridge.run(self._store, [one for one in whole if one.id in kept])
+                came += await blocking.run(self._store, [one for one in whole if one.id in kept])
             if came:
                 self._last_sender = remote
             self._finish_pending_chunks(came, waiting)

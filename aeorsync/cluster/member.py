@@ -68,7 +68,7 @@ from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 from aeorsync.remote.connection import TokenFactory
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -178,7 +178,7 @@ class Member:
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
-        supervisor.start("role", partial(bridge.run, self.roles.tell))
+        supervisor.start("role", partial(blocking.run, self.roles.tell))
         supervisor.start("source", self.content_fetcher.run)
         supervisor.start("past trees", self.snapshot_trees.run)
         supervisor.start("presence", self._watch.run)
@@ -204,7 +204,7 @@ class Member:
     async def write_rejection_reason(self) -> str | None:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
-            await bridge.run(self.roles.all)
+            await blocking.run(self.roles.all)
         await self.rejection.renew()
         return self.rejection.reason or self.roles.refusal()
 
@@ -254,7 +254,7 @@ class Member:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
             await self.roster.refuse_removed(node_id)
-            await bridge.run(self.roster.parted.remove, node_id)
+            await blocking.run(self.roster.parted.remove, node_id)
         return await self.links.add(address, {**changes, "meshed": False}, node_id)
 
     async def add_peers(self, addresses: Sequence[str]) -> None:
@@ -328,7 +328,7 @@ class Member:
         The mesh does not recreate the link until a user adds it again.
         """
         peer_id = self.links.require(node_id).record.peer_id
-        await bridge.run(self.roster.parted.add, peer_id, Remover.HERE)
+        await blocking.run(self.roster.parted.add, peer_id, Remover.HERE)
         record = await self.links.forget(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
@@ -339,7 +339,7 @@ class Member:
 
         Returns its record; None when there was no link to that node.
         """
-        await bridge.run(self.roster.parted.add, node_id, Remover.THERE)
+        await blocking.run(self.roster.parted.add, node_id, Remover.THERE)
         return await self.links.forget(node_id)
 
     async def trigger(

@@ -72,7 +72,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.repository import Repository
@@ -122,7 +122,7 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await bridge.run(LinkStore(context.repository).pushed, context.link)
+    mark = await blocking.run(LinkStore(context.repository).pushed, context.link)
     if mark is not None and not mark.can_resume(context.link, context.database):
         mark = None
     push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)
@@ -130,8 +130,8 @@ async def run_push(
     has_more = True
     while has_more:
         # Read the knowledge vector before the page, so that the trees contain all that it covers.
-        known = await bridge.run(context.repository.known_versions)
-        page = await bridge.run(
+        known = await blocking.run(context.repository.known_versions)
+        page = await blocking.run(
             read_page, context.repository, push.cursor, push.reader_filter, MAX_PAGE_CONTENT_BYTES
         )
         has_more = page.has_more
@@ -211,7 +211,7 @@ class _PushCycle:
                 self._chunks = len(sent)
                 return reply
             if not sent:
-                context.progress.plan(await bridge.run(_page_file_keys, page))
+                context.progress.plan(await blocking.run(_page_file_keys, page))
             if not (sent | missing).isdisjoint(wanted):
                 text = (
                     f"{link.address} requested chunks again that it was already sent; the "
@@ -220,7 +220,7 @@ class _PushCycle:
                 raise UnavailableError(text)
             if link.has_local_filter:
                 # A peer may request a chunk of a file that the filters hide from it.
-                allowed = await bridge.run(chunks_in_scope, context.repository, page.items)
+                allowed = await blocking.run(chunks_in_scope, context.repository, page.items)
                 missing |= {name for name in wanted if name not in allowed}
                 wanted = [name for name in wanted if name in allowed]
             lost = await self._upload_chunks(header, wanted)
@@ -297,7 +297,7 @@ class _PushCycle:
         self.cursor = page.cursor
         self._receipt, self._peer_filters = reply.receipt, _accepted_filters(reply)
         if self._records_position and has_moved and not self.report.is_partial:
-            await bridge.run(_save_push_position, self._context, reply, page.cursor)
+            await blocking.run(_save_push_position, self._context, reply, page.cursor)
 
     async def _upload_chunks(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
         """Send chunks; return those that are missing here, or that the peer refused as damaged."""
@@ -309,14 +309,14 @@ class _PushCycle:
             while waiting:
                 count = min(BATCH_IDS, -(-len(waiting) // IN_FLIGHT))
                 names = [waiting.popleft() for _ in range(count)]
-                batch = await bridge.run(_read_batch, repository, names)
+                batch = await blocking.run(_read_batch, repository, names)
                 waiting.extendleft(reversed(names[batch.read :]))
                 lost.update(batch.missing)
                 if batch.frames:
                     self._bytes += batch.bytes
                     reply = await remote.push_chunks(header, batch.frames)
                     self._context.progress.record_transfer(batch.size, batch.bytes)
-                    lost.update(await bridge.run(_check_rejected_chunks, repository, reply))
+                    lost.update(await blocking.run(_check_rejected_chunks, repository, reply))
 
         await task_group(*(work() for _ in range(IN_FLIGHT)))
         return lost
@@ -438,18 +438,20 @@ class PushReceiver:
         if not (reply.takes and reply.known):
             return reply
         filters = policy.sync_paths, policy.excludes
-        plan = await bridge.run(lambda: make_plan(repository, offer.parts, Filter.parse(*filters)))
+        plan = await blocking.run(
+            lambda: make_plan(repository, offer.parts, Filter.parse(*filters))
+        )
         complete, lacking = await _split_applicable_plan(repository, plan, offer.missing)
         if lacking:
             self._record_expected_chunks(sender, lacking)
             return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
         items = [(item.key, item.entry) for item in complete.new_entries]
-        applied = await bridge.await_result(repository.apply(items, sender))
+        applied = await blocking.await_result(repository.apply(items, sender))
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge
         takes_everything = not (any(filters) or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
-            await bridge.run(repository.add_knowledge, dict(knowledge))
+            await blocking.run(repository.add_knowledge, dict(knowledge))
         return msgspec.structs.replace(
             reply,
             receipt=format_cursor(Cursor(repository.epoch, repository.head.seq)),
@@ -559,7 +561,7 @@ class _ChunkBuffer:
             return
         # Free space was checked when the chunks were requested. A small batch may use the reserved
         # space, because it can belong to a cluster record.
-        received = await bridge.run(
+        received = await blocking.run(
             partial(receive, are_plain=False, is_ours=size <= MAX_RECORD_BYTES),
             self.repository,
             ready,
@@ -578,7 +580,7 @@ async def _split_applicable_plan(
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.records)
     for group in group_by_size(plan.needed):
-        found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
+        found = await blocking.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))
         failed.update(found.failed)
@@ -587,4 +589,4 @@ async def _split_applicable_plan(
     failed |= await verify_contents(
         repository, [content for content in whole if content not in held]
     )
-    return await bridge.run(without_failed, repository, plan, failed), []
+    return await blocking.run(without_failed, repository, plan, failed), []

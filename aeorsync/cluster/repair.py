@@ -41,7 +41,7 @@ from aeorsync.core.tree.diff import Difference, LocalTree, RemoteTreeWalk
 from aeorsync.core.tree.nodes import Node, Reader
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
 from aeorsync.remote.peer import TreeNodesResponse
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.sync import KeyedEntry, pack
@@ -153,12 +153,12 @@ class _Repair:
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
         self.live_descent, self.graves = RemoteTreeWalk(theirs[0]), RemoteTreeWalk(theirs[1])
         self.report.is_ahead = False
-        await bridge.run(self._compare_roots)
+        await blocking.run(self._compare_roots)
         is_whole = True
         while not self._exceeds_limit() and (names := self._next_node_ids()):
             began = asyncio.get_running_loop().time()
             response = await self._request_nodes(names)
-            items = await bridge.run(self._compare, response)
+            items = await blocking.run(self._compare, response)
             is_whole = is_whole and not response.missing
             for at in range(0, len(items), _ENTRIES_PER_PAGE):
                 await self._apply_entries(items[at : at + _ENTRIES_PER_PAGE])
@@ -239,7 +239,7 @@ class _Repair:
 
     async def _apply_entries(self, items: list[KeyedEntry]) -> None:
         repository = self.context.repository
-        plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
+        plan = await blocking.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
         applied = await apply(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)
@@ -251,7 +251,7 @@ class _Repair:
         if body is None or self.report.refetched_nodes >= _MAX_REFETCHED_NODES:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
-        await bridge.run(self.context.repository.trees.repair_node, lost.name, body)
+        await blocking.run(self.context.repository.trees.repair_node, lost.name, body)
         self.report.refetched_nodes += 1
 
 
@@ -270,7 +270,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
     mesh, between copies of a data folder, and after a cursor has become invalid. With few files or
     many differences, the listing is cheaper.
     """
-    count = await bridge.run(_count_entries, context.repository)
+    count = await blocking.run(_count_entries, context.repository)
     if count < _SMALL_LISTING and not context.link.meshed:
         return await run_cycle(context)
     try:

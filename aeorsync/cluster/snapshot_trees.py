@@ -22,7 +22,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import Content, parse_entry
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.repository import Repository
@@ -77,20 +77,20 @@ class SnapshotTreeFetcher:
 
         Raises UnavailableError if no reachable peer has all of them.
         """
-        if (await bridge.run(self._repository.touch, contents))[0]:
+        if (await blocking.run(self._repository.touch, contents))[0]:
             await self._fetch_files(list(contents))
 
     async def fetch_incomplete_trees(self) -> bool:
         """Complete every tree as far as the peers allow; return whether all are complete."""
         try:
-            wanted = await bridge.run(self._incomplete_roots)
+            wanted = await blocking.run(self._incomplete_roots)
         except AeorError as error:
             _log.warning("snapshot records cannot be read", reason=error.message)
             self._records_unreadable = True
             return False
         if self._records_unreadable:
             self._records_unreadable = False
-            await bridge.await_result(self._repository.recheck_trees())
+            await blocking.await_result(self._repository.recheck_trees())
         is_whole = True
         self._is_alone = not self._source.peers()
         for root, name in wanted.items():
@@ -122,20 +122,22 @@ class SnapshotTreeFetcher:
         while names := descent.needed_node_ids(NODES_PER_STEP):
             began = asyncio.get_running_loop().time()
             await self._fetch_nodes(descent, names)
-            contents = await bridge.run(self._descend_local_nodes, descent, names)
+            contents = await blocking.run(self._descend_local_nodes, descent, names)
             await self._fetch_files(contents)
             spent = asyncio.get_running_loop().time() - began
             await asyncio.sleep(min(spent, _MAX_PAUSE_S))
         if root != EMPTY_ROOT:
-            await bridge.run(self._mark_complete, root)
-            await bridge.await_result(self._repository.recheck_trees())
+            await blocking.run(self._mark_complete, root)
+            await blocking.await_result(self._repository.recheck_trees())
 
     def _mark_complete(self, root: bytes) -> None:
         COMPLETE.at(root.hex()).write(self._repository, value=True)
         LOST.at(root.hex()).remove(self._repository)
 
     async def _fetch_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> None:
-        missing = set((await bridge.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing)
+        missing = set(
+            (await blocking.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing
+        )
         for remote in self._source.peers():
             missing = await self._fetch_nodes_from_peer(remote, descent, missing)
         if missing:
@@ -159,7 +161,7 @@ class SnapshotTreeFetcher:
                     reason=error.message,
                 )
                 break
-            await bridge.run(self._store_nodes, response.bodies)
+            await blocking.run(self._store_nodes, response.bodies)
             missing = missing - response.bodies.keys()
             if missing <= response.missing:
                 break
@@ -194,7 +196,7 @@ class SnapshotTreeFetcher:
 
     async def _fetch_files(self, contents: list[Content]) -> None:
         left, _ = await self._source.fetch_files(contents)
-        if left and (await bridge.run(self._repository.touch, left))[0]:
+        if left and (await blocking.run(self._repository.touch, left))[0]:
             raise UnavailableError(
                 f"{len(left)} files are not fully available from any reachable peer"
             )

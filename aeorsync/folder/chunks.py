@@ -24,7 +24,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ChunkRange, chunk_ranges, name
 from aeorsync.folder.model.steps import Download
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.compression import apply_delta, decompress
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
@@ -170,7 +170,7 @@ async def fetch_chunks(
     context.stats.bytes_received += size
     chunks = [one for one in received if isinstance(one, Chunk)]
     if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
-        rebuilt = await bridge.run(_apply_deltas, context.root, deltas, known, on_disk)
+        rebuilt = await blocking.run(_apply_deltas, context.root, deltas, known, on_disk)
         chunks += rebuilt + await fetch_chunks(
             context, {one.id for one in deltas} - {one.id for one in rebuilt}
         )

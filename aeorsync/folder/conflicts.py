@@ -57,7 +57,7 @@ from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
 from aeorsync.folder.upload.batch import make_commit_file
 from aeorsync.folder.upload.large_files import report_rejected, upload_missing_chunks
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.disk.open_files import list_entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
 
@@ -85,7 +85,7 @@ async def update_conflict_copies(
     With ``pushes``, conflicts whose versions all have the same content are resolved instead.
     """
     for path, remote_state in remote_states.items():
-        synced = await bridge.run(context.ledger.synced_state, path)
+        synced = await blocking.run(context.ledger.synced_state, path)
         version = None if synced is None else synced.version
         if (
             pushes
@@ -215,19 +215,19 @@ class _ConflictCopyUpdater:
 
     async def run(self) -> None:
         known = _non_provisional_copies(
-            await bridge.run(self._context.ledger.copies_of, self._path)
+            await blocking.run(self._context.ledger.copies_of, self._path)
         )
         by_version = {copy.version: path for path, copy in known.items()}
         versions = {loser.version for loser in self._losers}
         obsolete = {path: copy for path, copy in known.items() if copy.version not in versions}
         names = [
             by_version.get(loser.version)
-            or await bridge.run(self._reuse_existing_copy, loser, obsolete)
+            or await blocking.run(self._reuse_existing_copy, loser, obsolete)
             or await self._write_copy(loser)
             for loser in filter(_needs_copy, self._losers)
         ]
-        is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
-        was_conflicted = await bridge.run(self._record_conflict, is_done=is_done)
+        is_done = await blocking.run(self._delete_obsolete_copies, obsolete) and all(names)
+        was_conflicted = await blocking.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._context.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
         elif was_conflicted:
@@ -288,7 +288,7 @@ class _ConflictCopyUpdater:
 
     async def _write_copy(self, loser: LosingVersion) -> str | None:
         """Write the conflict copy of a version. Return its path, or None on failure."""
-        taken = await bridge.run(self._used_names)
+        taken = await blocking.run(self._used_names)
         if taken is None:
             return None
         name = conflict_copy_name(local.name(self._path), loser.version, loser.updated, taken)
@@ -306,17 +306,17 @@ class _ConflictCopyUpdater:
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
         provisional = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
-        await bridge.run(self._context.ledger.add_copy, path, provisional)
+        await blocking.run(self._context.ledger.add_copy, path, provisional)
         if (installed := await self._download_copy(Download(path, shown, None, None))) is not None:
             copy = loser.to_conflict_copy(self._path, installed.fingerprint)
-            await bridge.run(self._context.ledger.add_copy, path, copy)
+            await blocking.run(self._context.ledger.add_copy, path, copy)
             return path
-        await bridge.run(self._context.ledger.drop_copy, path)
+        await blocking.run(self._context.ledger.drop_copy, path)
         return None
 
     async def _download_copy(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
-            return (await bridge.run(self._writer.make_symlinks, [download])).get(download.path)
+            return (await blocking.run(self._writer.make_symlinks, [download])).get(download.path)
         return await download_and_install(self._context, self._writer, download)
 
     def _used_names(self) -> set[str] | None:
@@ -416,7 +416,7 @@ async def push_copy_edits(
 
 
 async def _push_copy_deletion(context: PassContext, edit: ConflictCopyEdit) -> None:
-    synced = await bridge.run(context.ledger.synced_state, edit.path)
+    synced = await blocking.run(context.ledger.synced_state, edit.path)
     path = context.scope.absolute(edit.path)
     if synced is None:
         # No version is visible locally, so delete this one directly. Discarding it would commit
@@ -428,9 +428,9 @@ async def _push_copy_deletion(context: PassContext, edit: ConflictCopyEdit) -> N
         # the server may have recognized it by its content.
         await _discard_version(context, path, edit)
         context.stats.deleted_remote += 1
-    await bridge.run(context.ledger.drop_copy, edit.change.path)
+    await blocking.run(context.ledger.drop_copy, edit.change.path)
     context.remaining.has_remote_changes = True
-    if await bridge.run(context.ledger.pending_at, edit.change.path):
+    if await blocking.run(context.ledger.pending_at, edit.change.path):
         # The server has an ordinary file under the copy's name, which can be downloaded now.
         context.remaining.retry_paths.add(edit.change.path)
 
@@ -441,7 +441,7 @@ async def _discard_version(context: PassContext, path: str, edit: ConflictCopyEd
     except NotFoundError:
         # Another client discarded it, or this key may not. In that case, download the copy again.
         if edit.path not in context.conflict_updates and not edit.copy.is_provisional:
-            await bridge.run(setattr, context.ledger.journal, "cursor", None)
+            await blocking.run(setattr, context.ledger.journal, "cursor", None)
     except ConflictError:
         # The previously visible version is gone, so this version is the visible one now.
         await _delete_copy_on_server(context, path, edit.copy)
@@ -462,10 +462,10 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     upload = Upload(found.path, fingerprint, found.content, "", edit.copy.etag, None)
     await upload_missing_chunks(context, upload, durable=True)
     path = context.scope.absolute(edit.path)
-    winner = await bridge.run(context.ledger.synced_state, edit.path)
+    winner = await blocking.run(context.ledger.synced_state, edit.path)
     if winner is not None and winner.base == edit.copy.etag:
         winner = None  # the visible version is gone, and this one is visible now
-    modes = await bridge.run(read_modes, context.root, [found.path])
+    modes = await blocking.run(read_modes, context.root, [found.path])
     if modes is not None and found.path not in modes:
         raise StaleError("it no longer exists")
     mode = None if modes is None else modes[found.path]
@@ -481,7 +481,7 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     context.report(Uploaded(edit.path, fingerprint.size, is_new=False))
     # The server reports the new version's id next; until then the copy is known by its content.
     copy = ConflictCopy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)
-    await bridge.run(context.ledger.add_copy, found.path, copy)
+    await blocking.run(context.ledger.add_copy, found.path, copy)
 
 
 def _resubmit_file(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:

@@ -63,7 +63,7 @@ from aeorsync.folder.watch.triggers import (
     listen_to_folder,
     listen_to_server,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
 
@@ -143,14 +143,14 @@ class FolderSync:
             BusyError: Another process is syncing this folder.
             CorruptError: The ledger is damaged.
         """
-        await bridge.run(self._open)
+        await blocking.run(self._open)
         return self
 
     async def __aexit__(self, *_: object) -> None:
         """Close the folder and its ledger. The next run resumes interrupted transfers."""
         if self._pair is not None:
             await self._pair.transfers.close()
-        await bridge.run_shielded(self._close)
+        await blocking.run_shielded(self._close)
 
     async def run_once(self, report: Report = discard_event) -> Outcome:
         """Make both sides equal, once.
@@ -285,7 +285,7 @@ class FolderSync:
                             Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))
                         )
                     )
-                    await bridge.run(self._open_pair.ledger.journal.held.update, {"": False})
+                    await blocking.run(self._open_pair.ledger.journal.held.update, {"": False})
                     await self._wait_for_release()
                     scan_scope = ScanScope()
                     continue
@@ -345,7 +345,7 @@ class FolderSync:
 
         while True:
             await asyncio.sleep(RELEASE_POLL_S)
-            if await bridge.run(is_released):
+            if await blocking.run(is_released):
                 return
 
     # Passes
@@ -363,7 +363,7 @@ class FolderSync:
         """Record and report the outcome of a run."""
         for path in run.pop_fixed_paths(self._open_pair.problem_paths):
             report(Mended(path))
-        outcome = await bridge.run(self._record_outcome, run)
+        outcome = await blocking.run(self._record_outcome, run)
         report(PassEnded(outcome))
         return outcome
 

@@ -49,7 +49,7 @@ from aeorsync.folder.stages.collect import ChangeCollector, Changes
 from aeorsync.folder.stages.planning import PlanResult, build_plan, hash_possibly_moved_files
 from aeorsync.folder.stages.verify import verify_changes
 from aeorsync.folder.upload.push import push
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 
 class SyncPass:
@@ -101,7 +101,7 @@ class SyncPass:
         transfers.requeue_finished(unclaimed)
         transfers.discard_finished(finished - unclaimed)
         self._report_changing_paths()
-        remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
+        remaining.root_hash = await blocking.run(lambda: self._ledger.journal.cursor or "")
         return remaining
 
     def _report_changing_paths(self) -> None:
@@ -123,16 +123,16 @@ class SyncPass:
             context.remaining.needs_full_pass = True
             return
         verified = await verify_changes(pair, scan_scope, context, changes, collector.scan)
-        planned = await bridge.run(build_plan, pair, scan_scope, context, changes, verified)
+        planned = await blocking.run(build_plan, pair, scan_scope, context, changes, verified)
         await self._report_problems(changes, planned)
         plan = planned.plan
         if plan.remote_deletes:  # hash new files, so the guard does not count moves as deletions
-            await bridge.run(hash_possibly_moved_files, pair.root, plan)
+            await blocking.run(hash_possibly_moved_files, pair.root, plan)
         is_dry = self._options.dry_run
         if (
             not is_dry
             and plan.local_deletes
-            and await bridge.run(apply_case_renames, context, plan)
+            and await blocking.run(apply_case_renames, context, plan)
         ):
             context.remaining.needs_full_pass = True
             return
@@ -146,7 +146,7 @@ class SyncPass:
         )
         may_continue = await guard.check()
         if may_continue:
-            await bridge.run(self._plan_deleted_directories, plan, changes.rules)
+            await blocking.run(self._plan_deleted_directories, plan, changes.rules)
         if is_dry:
             report_plan(context, plan)
         if is_dry or not may_continue:
@@ -155,11 +155,13 @@ class SyncPass:
         with pair.transfers.prioritize_small_files():
             await self._execute_plan(plan)
         await guard.finish()
-        await bridge.run(stale_copies.report_removed, context)
-        await bridge.run(self._remove_stale_temps, verified.local.scan.temp_files, planned.skipped)
+        await blocking.run(stale_copies.report_removed, context)
+        await blocking.run(
+            self._remove_stale_temps, verified.local.scan.temp_files, planned.skipped
+        )
         self._rescan_kept_folders(plan)
         if scan_scope.paths is None:
-            await bridge.run(directory_ids.store_missing_ids, pair.root, self._ledger)
+            await blocking.run(directory_ids.store_missing_ids, pair.root, self._ledger)
 
     async def _report_problems(self, changes: Changes, planned: PlanResult) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
@@ -167,7 +169,7 @@ class SyncPass:
             self._context.report_problems(changes.problems)
         if self._scan_scope.paths is None:
             user_rules = changes.rules.with_exclusions(())
-            problems = await bridge.run(
+            problems = await blocking.run(
                 exclusions.local_problems, self._pair.root, changes.exclusions, user_rules
             )
             problems += exclusions.remote_problems(planned.remote_exclusions)
@@ -195,7 +197,7 @@ class SyncPass:
         context = self._context
         context.report_problems(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
-        await bridge.run(self._record_equal_paths, plan)
+        await blocking.run(self._record_equal_paths, plan)
         # A directory can be deleted only after the conflict copies in it, so those steps run last.
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.downloads or first.local_deletes:
@@ -229,7 +231,9 @@ class SyncPass:
             transfers.downloads.cancel_except({download.path for download in plan.downloads})
         elif self._scan_scope.remote and transfers.downloads:
             paths, pending_at = [one.path for one in transfers.downloads], self._ledger.pending_at
-            pending = await bridge.run(lambda: {at for at in paths if pending_at(at) is not None})
+            pending = await blocking.run(
+                lambda: {at for at in paths if pending_at(at) is not None}
+            )
             transfers.downloads.cancel_except(pending)
 
     def _record_equal_paths(self, plan: Plan) -> None:

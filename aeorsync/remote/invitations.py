@@ -23,7 +23,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.invitations import (
     HelloReply,
     HelloRequest,
@@ -81,9 +81,9 @@ async def _redeem(connection: Connection, code: InvitationCode, guest: Invitee) 
         return KeyExchange(code, is_host=False, random=randomness.token_bytes)
 
     prefix = f"/invitations/{code.number}"
-    ours = await bridge.run(start_exchange)
+    ours = await blocking.run(start_exchange)
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
-    secret: SharedSecret = await bridge.run(ours.derive_secret, hello.message)
+    secret: SharedSecret = await blocking.run(ours.derive_secret, hello.message)
     request = TakeRequest(hello.exchange, secret.encrypt(msgspec.json.encode(guest)))
     plaintext = secret.decrypt(
         (await _post_with_retries(connection, f"{prefix}/take", request)).sealed

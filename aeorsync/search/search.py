@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
@@ -103,7 +103,7 @@ class SearchService:
 
     async def run(self) -> None:
         """Keep the index in sync with the tree, starting with the first search."""
-        if not await bridge.run(self._path.exists):
+        if not await blocking.run(self._path.exists):
             await self._wanted.wait()
         with self._bus.listen(1) as self._listener:
             while not self._worker.is_closed:
@@ -120,7 +120,7 @@ class SearchService:
         Raises `UnavailableError` if the indexer is not running and nothing is indexed.
         """
         timeout_s = CATCH_UP_TIMEOUT_S
-        if not await bridge.run(self._path.exists):
+        if not await blocking.run(self._path.exists):
             timeout_s, self._indexed_seq = FIRST_SEARCH_TIMEOUT_S, -1
             self._wanted.set()
             if self._listener is not None:  # the index file was deleted
@@ -190,12 +190,12 @@ class SearchService:
         """Do one step, then pause; return whether there is more to do."""
         if not self._repository.store.disk_space.spare():
             # Files take priority. Deleting the index frees no space while the index is open.
-            await bridge.run(self._worker.stop)
+            await blocking.run(self._worker.stop)
             await asyncio.sleep(_IDLE_TIMEOUT_S)
             return True
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:
-            has_more = await bridge.run(self._updater.step)
+            has_more = await blocking.run(self._updater.step)
         except IndexerExitedError as error:
             if self._worker.is_closed:
                 return False
@@ -206,7 +206,7 @@ class SearchService:
         self._problem = None
         took = self._wall.monotonic() - began
         if not has_more or began >= self._counted + _COUNT_S:
-            await bridge.run(self._updater.count)
+            await blocking.run(self._updater.count)
             self._counted = began
         if not has_more and self._updater.position is not None:
             self._indexed_seq = self._updater.position.seq
@@ -229,7 +229,7 @@ class SearchService:
                         return
                     self._worker.close()
                     return
-            await bridge.run(self._worker.stop)
+            await blocking.run(self._worker.stop)
 
 
 def _list_failures(index: sqlite3.Connection) -> list[Failure]:

@@ -30,7 +30,7 @@ from aeorsync.config.values import is_loopback
 from aeorsync.core.paths import TreePath
 from aeorsync.core.schedule import next_run_ms
 from aeorsync.errors import AeorError, StartupError
-from aeorsync.runtime import bridge, resources
+from aeorsync.runtime import blocking, resources
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -95,7 +95,7 @@ class BackgroundServices:
         from aeorsync.server.leader_election import LeaderElection  # noqa: PLC0415  # needs psycopg
 
         store = cast("SharedStore", self.node.repository.store)
-        url = process_url(self.settings, port, await bridge.run(store.own_address))
+        url = process_url(self.settings, port, await blocking.run(store.own_address))
         election = LeaderElection(self.node, store, url, self._start_leader_work, restart)
         await election.check_lease()
         self.supervisor.start("caretaker", election.run)
@@ -113,7 +113,7 @@ class BackgroundServices:
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)
-        purging = await bridge.run(self._create_purge_worker)
+        purging = await blocking.run(self._create_purge_worker)
         supervisor.start("purges", partial(purge_regularly, node.repository, purging))
         if node.search is not None:
             supervisor.start("search", node.search.run)
@@ -165,7 +165,7 @@ async def complete_pending_join(
     folder: DataFolder, member: Member, data: OpenedData, bus: Bus[Committed]
 ) -> None:
     """Connect to the node that admitted this node to its cluster, if a join is pending."""
-    granted = await bridge.run(folder.read_granted_join)
+    granted = await blocking.run(folder.read_granted_join)
     if granted is None:
         return
     # An AeorDB node is not a member and acknowledges nothing. The peer connection learns its id
@@ -174,16 +174,16 @@ async def complete_pending_join(
     with bus.listen() as commits:
         if peer_id is not None:
             await member.guarantees.vote.begin_joining()
-            await bridge.run(Members(data.repository).rejoin, granted.left, through=peer_id)
+            await blocking.run(Members(data.repository).rejoin, granted.left, through=peer_id)
         await member.admit_and_connect(granted.address, granted.terms, peer_id)
         key_fingerprint = fingerprint(data.key)
         for address in filter(None, (granted.address, granted.settled)):
-            await bridge.run(JOINED.at(address).write, data.repository, key_fingerprint)
-        await bridge.run(folder.remove_granted_join)
+            await blocking.run(JOINED.at(address).write, data.repository, key_fingerprint)
+        await blocking.run(folder.remove_granted_join)
         # The cluster's API keys arrive with the first entries; before that, no login works here.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FIRST_API_KEYS_TIMEOUT_S):
-                while not await bridge.run(data.accounts.has_keys):
+                while not await blocking.run(data.accounts.has_keys):
                     await anext(commits)
 
 
@@ -213,7 +213,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             _MAX_SURPLUS_GC_PAUSE_S,
         )
         while True:
-            await bridge.run(node.repository.store.disk_space.keep)
+            await blocking.run(node.repository.store.disk_space.keep)
             await disk_full.submit_if_due()
             await surplus.submit_if_due()
             await asyncio.sleep(poll_s)
@@ -286,7 +286,7 @@ async def _is_gc_overdue(node: Node, now_ms: int) -> bool:
     tried = [task.created_at for task in tasks if task.cron == GC_OVERDUE_SCHEDULE_ID]
     if any(task.is_open for task in tasks) or (tried and 0 <= now_ms - tried[0] < _HOUR_MS):
         return False  # a collection is waiting or running, or one was tried within the last hour
-    last_ms = await bridge.run(node.files.collector.last_ms)
+    last_ms = await blocking.run(node.files.collector.last_ms)
     # Use the absolute difference, in case the clock was far ahead at the last collection.
     return abs(now_ms - last_ms) >= node.gc_interval * _HOUR_MS
 
@@ -314,7 +314,7 @@ def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
         with node.bus.listen(1) as commit_events:
             while True:
                 began = node.wall.monotonic()
-                while await bridge.run(node.files.exposed_keys.step):
+                while await blocking.run(node.files.exposed_keys.step):
                     # Use at most half of the time, so that clients have priority.
                     await asyncio.sleep(node.wall.monotonic() - began)
                     began = node.wall.monotonic()

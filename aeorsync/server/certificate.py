@@ -16,7 +16,7 @@ from typing import Final
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority, NodeCertificate
 from aeorsync.errors import StartupError
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import write_atomically
 from aeorsync.runtime.log import get_logger
@@ -60,7 +60,7 @@ class OwnCertificate:
         Raises:
             StartupError: The certificate cannot be stored.
         """
-        certificate = await bridge.run(self._usable_certificate, revoked_until)
+        certificate = await blocking.run(self._usable_certificate, revoked_until)
         if certificate is self._current:
             return
         self._current = certificate

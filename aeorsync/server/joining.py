@@ -55,7 +55,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.peer import PeerClient
 from aeorsync.remote.trust import trust_any_certificate
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
@@ -192,7 +192,7 @@ class Joiner:
                 "an AeorDB node does not support start_time; nothing was changed on this node"
             )
         granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
-        await bridge.run(folder.save_granted_join, granted)
+        await blocking.run(folder.save_granted_join, granted)
         self._has_joined = True
         # A readiness check after the response must not reach the instance that is stopping.
         self.gate.close()

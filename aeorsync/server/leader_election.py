@@ -14,7 +14,7 @@ from typing import Final
 
 from aeorsync.api.state.node import Node
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.processes import BEAT_S, CommitListener
 from aeorsync.storage.shared.store import SharedStore
@@ -51,8 +51,8 @@ class LeaderElection:
         async with self._lock:
             try:
                 if self._commit_listener is None:
-                    self._commit_listener = await bridge.run(self._store.news)
-                address = await bridge.run(self._store.beat, self._url)
+                    self._commit_listener = await blocking.run(self._store.news)
+                address = await blocking.run(self._store.beat, self._url)
             except AeorError as error:
                 log.warning("the shared store does not respond", reason=error.message)
                 return
@@ -81,7 +81,7 @@ class LeaderElection:
         while True:
             await asyncio.sleep(BEAT_S)
             with suppress(AeorError):
-                await bridge.run(self._store.beat, self._url)
+                await blocking.run(self._store.beat, self._url)
 
     async def run(self) -> None:
         """Check the lease periodically, and sooner if the leader does not respond."""

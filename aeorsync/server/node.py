@@ -43,7 +43,7 @@ from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.remote.forwarding import Forwarder
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -185,7 +185,7 @@ async def _serve(
         ready = await _start(stack, settings, gate, port, web, reloader.restart)
         reduce_gc_frequency()
         announce(ready)
-        await bridge.run(DataFolder(ready.data).remove_unshown_key)
+        await blocking.run(DataFolder(ready.data).remove_unshown_key)
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
         next_settings = await _wait_for_stop_or_restart(stop, reloader)
         log.info("stopping", data=str(ready.data))
@@ -220,14 +220,14 @@ async def _start(
     cluster_listeners = stack.enter_context(listen_on_cluster_port(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
-    stack.push_async_callback(bridge.run, data.repository.close)
-    configured, settings = settings, await bridge.run(with_changes, settings, data.repository)
+    stack.push_async_callback(blocking.run, data.repository.close)
+    configured, settings = settings, await blocking.run(with_changes, settings, data.repository)
     bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
-    aeordb_book = await bridge.run(_open_aeordb_peer_book, folder)
-    stack.push_async_callback(bridge.run, aeordb_book.close)
+    aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)
+    stack.push_async_callback(blocking.run, aeordb_book.close)
     sync_stats = await _open_stats(folder, data, bus)
-    stack.push_async_callback(bridge.run, sync_stats.history.close)
+    stack.push_async_callback(blocking.run, sync_stats.history.close)
     tls = NodeTls(settings, data.key, web.config.ssl)
     member = Member(
         data.repository,
@@ -270,7 +270,7 @@ async def _start(
         sync_stats=sync_stats,
         counters=counters,
         gc_interval=settings.gc_interval,
-        previous_fingerprints=await bridge.run(former_cluster_names, data.repository, data.key),
+        previous_fingerprints=await blocking.run(former_cluster_names, data.repository, data.key),
         address=known_external_url(settings, port),
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
@@ -285,7 +285,7 @@ async def _start(
     stack.push_async_callback(_stop, node, supervisor, web)
     stack.callback(gate.close)
     await tls.start(member.roster, port, wall)
-    await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
+    await blocking.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
     await BackgroundServices(node, data, settings, srv, supervisor).start(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
@@ -339,7 +339,7 @@ def _register_commit_listeners(data: OpenedData) -> tuple[Bus[Committed], Counte
 async def _open_stats(folder: DataFolder, data: OpenedData, bus: Bus[Committed]) -> SyncStats:
     """Return the statistics of all cycles, with those of earlier runs."""
     wall = SystemClock()
-    history = await bridge.run(SyncHistory, folder.path / "ledger.sqlite3", wall.now_ms())
+    history = await blocking.run(SyncHistory, folder.path / "ledger.sqlite3", wall.now_ms())
     sync_stats = SyncStats(history, wall)
     # An empty commit event wakes the listeners, so that they reread the statistics.
     sync_stats.listen(lambda: bus.publish(Committed(data.repository.head, ())))

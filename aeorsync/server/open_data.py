@@ -33,7 +33,7 @@ from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
 from aeorsync.remote.trust import load_trust
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.shared_place import SharedStoreLocation
 from aeorsync.server.addresses import own_url
@@ -112,11 +112,11 @@ async def open_data(
     if settings.shared is None:
         repository, keys = await _open_folder(settings, folder, gate, port)
     else:
-        repository, keys = await bridge.run(_open_shared, settings, folder, settings.shared)
+        repository, keys = await blocking.run(_open_shared, settings, folder, settings.shared)
     try:
-        return await bridge.run(_load_keys, settings, folder, repository, keys)
+        return await blocking.run(_load_keys, settings, folder, repository, keys)
     except BaseException:
-        await bridge.run(repository.close)
+        await blocking.run(repository.close)
         raise
 
 
@@ -138,7 +138,7 @@ async def _open_folder(
     """Open the data folder, and join a cluster first if the settings say so."""
     dial = _initial_dialer(settings)
     if folder.is_new:
-        keys = await bridge.run(load_or_create_identity, settings, None)
+        keys = await blocking.run(load_or_create_identity, settings, None)
         node_id = new_node_id()
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
@@ -146,7 +146,9 @@ async def _open_folder(
         existed = folder.path.exists()
         folder.make()
         try:
-            repository = await bridge.run(open_repository, folder, node_id, settings.keep_versions)
+            repository = await blocking.run(
+                open_repository, folder, node_id, settings.keep_versions
+            )
         except BaseException:
             if not existed:
                 with contextlib.suppress(OSError):
@@ -155,11 +157,11 @@ async def _open_folder(
     else:
         gate.report_progress("opening", "The data folder is being opened.", 0.1)
         # The new id is used only if the first start was interrupted before it stored one.
-        repository = await bridge.run(
+        repository = await blocking.run(
             open_repository, folder, new_node_id(), settings.keep_versions
         )
         try:
-            keys = await bridge.run(load_or_create_identity, settings, repository)
+            keys = await blocking.run(load_or_create_identity, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
             request_join = partial(
@@ -170,10 +172,10 @@ async def _open_folder(
                 settings, folder, repository, identity, dial, request_join
             )
         except BaseException:
-            await bridge.run(repository.close)
+            await blocking.run(repository.close)
             raise
     if granted is not None:
-        await bridge.run(folder.save_granted_join, granted)
+        await blocking.run(folder.save_granted_join, granted)
     return repository, keys
 
 
@@ -224,7 +226,7 @@ async def join_existing(
     if settings.merge:
         before = partial(auto_snapshot, repository, reason="join")
         with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
-            await bridge.run(lambda: commit(repository, before).result())
+            await blocking.run(lambda: commit(repository, before).result())
     return granted
 
 

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
 from aeorsync.remote.trust import load_trust
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 
 SettingsReader: TypeAlias = Callable[[], Settings]
@@ -54,7 +54,7 @@ class Reloader:
             await self.reload_requested.wait()
             self.reload_requested.clear()
             try:
-                settings = await bridge.run(self._reload)
+                settings = await blocking.run(self._reload)
             except StartupError as error:
                 log.warning(
                     "new settings rejected; the current settings remain in effect",

@@ -12,7 +12,7 @@ from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError
 from aeorsync.remote.trust import MemberTrust, load_trust, system_trust
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.addresses import own_host_names
@@ -47,7 +47,7 @@ class NodeTls:
         self._roster = roster
         if self._context is None or not self._settings.tls:
             return
-        authority = await bridge.run(get_cluster_ca, self._key)
+        authority = await blocking.run(get_cluster_ca, self._key)
 
         def called() -> Iterator[str]:
             yield from own_host_names(self._settings, port)
@@ -61,7 +61,7 @@ class NodeTls:
             file, authority, roster.node_id, called, wall, self._install_certificate
         )
         await self._own_certificate.renew(
-            await bridge.run(roster.revocations.until, roster.node_id)
+            await blocking.run(roster.revocations.until, roster.node_id)
         )
 
     def _install_certificate(self, serial: int) -> None:

@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency import threads
 
 
@@ -23,7 +23,7 @@ async def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:
 
     main = threading.current_thread()
     variable.set("mine")
-    assert await bridge.run(work, 1, second=2) == (3, "mine", False)
+    assert await blocking.run(work, 1, second=2) == (3, "mine", False)
 
 
 @pytest.mark.parametrize("error", [ValueError("why"), KeyError("what"), OSError(5, "io")])
@@ -32,17 +32,17 @@ def test_exception_propagates_to_the_caller(error: Exception) -> None:
         raise error
 
     with pytest.raises(type(error)) as caught:
-        asyncio.run(bridge.run(work))
+        asyncio.run(blocking.run(work))
     assert caught.value is error
 
 
 async def test_a_stop_iteration_does_not_leave_the_caller_waiting() -> None:
     with pytest.raises(RuntimeError):
-        await asyncio.wait_for(bridge.run(next, iter(())), 5)
+        await asyncio.wait_for(blocking.run(next, iter(())), 5)
 
 
 async def _cancel_by_asyncio(work: Callable[[], None], started: threading.Event) -> None:
-    task = asyncio.create_task(bridge.run(work))
+    task = asyncio.create_task(blocking.run(work))
     await asyncio.to_thread(started.wait, 5)
     for _ in range(3):  # repeated cancellation has no further effect
         task.cancel()
@@ -53,7 +53,7 @@ async def _cancel_by_asyncio(work: Callable[[], None], started: threading.Event)
 
 async def _cancel_by_anyio(work: Callable[[], None], started: threading.Event) -> None:
     async with anyio.create_task_group() as group:
-        group.start_soon(bridge.run, work)
+        group.start_soon(blocking.run, work)
         await asyncio.to_thread(started.wait, 5)
         group.cancel_scope.cancel()
 
@@ -94,24 +94,24 @@ def test_waiting_for_the_thread_uses_no_cpu_time() -> None:
 
 async def test_call_cancelled_before_it_starts_is_skipped() -> None:
     release, made = threading.Event(), list[int]()
-    busy = [asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)]
+    busy = [asyncio.create_task(blocking.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)]
     await asyncio.sleep(0)
-    waiting = asyncio.create_task(bridge.run(made.append, 1))
+    waiting = asyncio.create_task(blocking.run(made.append, 1))
     await asyncio.sleep(0)
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
     release.set()
     await asyncio.gather(*busy)
-    await bridge.run(made.append, 2)
+    await blocking.run(made.append, 2)
     assert made == [2]
 
 
 async def test_cancelling_a_waiter_does_not_cancel_the_future() -> None:
     future: Future[str] = Future()
 
-    task = asyncio.create_task(bridge.await_result(future))
-    other = asyncio.create_task(bridge.await_result(future))
+    task = asyncio.create_task(blocking.await_result(future))
+    other = asyncio.create_task(blocking.await_result(future))
     await asyncio.sleep(0)
     task.cancel()
     await asyncio.sleep(0.01)
@@ -119,7 +119,7 @@ async def test_cancelling_a_waiter_does_not_cancel_the_future() -> None:
     future.set_result("done")
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert await other == await bridge.await_result(future) == "done"
+    assert await other == await blocking.await_result(future) == "done"
 
 
 async def test_cancelled_future_raises_an_error_instead_of_a_cancellation() -> None:
@@ -127,7 +127,7 @@ async def test_cancelled_future_raises_an_error_instead_of_a_cancellation() -> N
 
     asyncio.get_running_loop().call_later(0.01, future.cancel)
     with pytest.raises(UnavailableError):
-        await bridge.await_result(future)
+        await blocking.await_result(future)
 
 
 def test_long_call_stops_when_its_caller_is_cancelled() -> None:
@@ -136,8 +136,8 @@ def test_long_call_stops_when_its_caller_is_cancelled() -> None:
     def work() -> None:
         started.set()
         while True:
-            bridge.raise_if_cancelled()
+            blocking.raise_if_cancelled()
             time.sleep(0.001)
 
     asyncio.run(asyncio.wait_for(_cancel_by_asyncio(work, started), 5))
-    bridge.raise_if_cancelled()  # no effect outside a bridged call
+    blocking.raise_if_cancelled()  # no effect outside a bridged call

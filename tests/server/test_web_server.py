@@ -17,7 +17,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
 from aeorsync.remote.trust import load_trust
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.server import http1, web_server
 from aeorsync.server.web_server import listen
 from aeorsync.wire import limits
@@ -129,7 +129,7 @@ async def test_request_that_outlasts_shutdown_is_cancelled_without_a_response(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def writes(_scope: Scope, _receive: Receive, _send: Send) -> None:
-        await bridge.run(time.sleep, 1)
+        await blocking.run(time.sleep, 1)
         await asyncio.Event().wait()
 
     site.app = writes

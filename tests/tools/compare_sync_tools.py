@@ -23,7 +23,7 @@ from typing import Any
 
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from tests.support.hosts import Host
 from tests.tools.folders.trees import Tree, differences, walk
 
@@ -123,7 +123,7 @@ class Worker:
 
 async def run(command: list[str], **more: Any) -> None:
     """Run a program to its end."""
-    await bridge.run(lambda: subprocess.run(command, check=True, **QUIET, **more))
+    await blocking.run(lambda: subprocess.run(command, check=True, **QUIET, **more))
 
 
 async def rsync(a: Path, b: Path, worker: int) -> None:

@@ -45,7 +45,7 @@ from aeorsync.core.hashing import chunk_id, parse_hash
 from aeorsync.core.paths import ROOT, TreePath, from_key, parse, to_key
 from aeorsync.core.versions import MAX_CONTENT_TYPE, MAX_TARGET, Kind
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, CorruptError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.repository import Repository
@@ -130,15 +130,15 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
         raise ConflictError(f"{text}; take the start_time from this link")
-    progress = await bridge.run(_load_progress, context)
+    progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
-    context.acked = await bridge.run(context.book.acked, context.link.id)
+    context.acked = await blocking.run(context.book.acked, context.link.id)
     response, is_listing = await request_changes(context, progress)
     if is_listing:
         progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
         # The number is stored before the listing starts and is never reused, because an
         # interrupted listing proves nothing about missing paths.
-        await bridge.run(_save_progress, context, progress)
+        await blocking.run(_save_progress, context, progress)
     told, problems = merge_changes(response)
     report = Report(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
@@ -146,7 +146,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
-            await bridge.run(_record_listed_paths, context, group, progress.listing)
+            await blocking.run(_record_listed_paths, context, group, progress.listing)
     if is_listing:
         report = await _apply_unlisted_deletions(context, wanted, progress, report)
     report = await _apply_unreported_deletions(context, wanted, progress, response, report)
@@ -154,7 +154,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         progress = msgspec.structs.replace(
             progress, cursor=response.root_hash, synced_at=context.now_ms
         )
-        await bridge.run(_save_progress, context, progress)
+        await blocking.run(_save_progress, context, progress)
     return report
 
 
@@ -165,11 +165,11 @@ async def _apply_batch(
     progress: PullProgress,
     report: Report,
 ) -> Report:
-    part = await bridge.run(make_batch, context, group, wanted)
+    part = await blocking.run(make_batch, context, group, wanted)
     await _fetch_missing_chunks(context, part)
-    await bridge.run(_hash_files, context, part)
+    await blocking.run(_hash_files, context, part)
     await _adopt_all(context, part)
-    await bridge.run(_record_states, context, part.seen, progress)
+    await blocking.run(_record_states, context, part.seen, progress)
     report = msgspec.structs.replace(
         report,
         changed=report.changed + part.changed,
@@ -185,7 +185,7 @@ async def _apply_unlisted_deletions(
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = progress.listing
-    while keys := await bridge.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
         report = await _apply_batch(context, gone, wanted, progress, report)
@@ -208,9 +208,9 @@ async def _apply_unreported_deletions(
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.book, context.link.id
-    while keys := await bridge.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
-        had = await bridge.run(book.had, link, keys)
+        had = await blocking.run(book.had, link, keys)
         gone = [key for key in keys if key not in had and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
         report = await _apply_batch(context, changes_made, wanted, progress, report)
@@ -230,9 +230,9 @@ async def request_changes(
         if not await _is_listing(context, progress, response, current):
             return response, False
         response = _validate_response(context, await context.remote.diff(None, current))
-    if progress.listing and not await bridge.run(_lists_known_path, context, response):
+    if progress.listing and not await blocking.run(_lists_known_path, context, response):
         _log.warning("peer has lost its data; sending it again", peer=context.link.address)
-        await bridge.run(context.book.reset_peer, context.link.id)
+        await blocking.run(context.book.reset_peer, context.link.id)
     return response, True
 
 
@@ -287,10 +287,10 @@ async def _is_listing(
         )
     ):
         return False
-    if await bridge.run(_lists_known_path, context, response):
+    if await blocking.run(_lists_known_path, context, response):
         return True
     is_odd = context.is_first or all(map(is_private, _added_paths(response)))
-    sample = await bridge.run(context.book.any_had, context.link.id) if is_odd else None
+    sample = await blocking.run(context.book.any_had, context.link.id) if is_odd else None
     if sample is None:
         return False
     path = from_key(sample)
@@ -457,8 +457,8 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
     """Fetch the missing chunks of a batch. Changes with unavailable chunks become problems."""
     lost: dict[bytes, str] = {}
     sizes = {name: _estimated_chunk_size(file) for file in part.ids.values() for name in file.ids}
-    missing = await bridge.run(context.repository.store.touch, sizes)
-    await bridge.run(_drop_oversized, context.repository, part, sizes, missing)
+    missing = await blocking.run(context.repository.store.touch, sizes)
+    await blocking.run(_drop_oversized, context.repository, part, sizes, missing)
     missing.intersection_update(
         name for finding in part.new_changes for name in _chunk_ids(part, finding)
     )
@@ -469,7 +469,7 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
         good = {name: data for name, data in chunks.items() if _is_valid_chunk(name, data)}
         for name in chunks.keys() - good.keys():
             lost[name] = f"chunk {name.hex()} does not match its name"
-        await bridge.run(_store_chunks, context.repository, good)
+        await blocking.run(_store_chunks, context.repository, good)
         for name in good:
             del lost[name]
         part.chunks += len(good)
@@ -502,7 +502,7 @@ async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
     ]
     for finding, future in futures:
         try:
-            adopted = await bridge.await_result(future)
+            adopted = await blocking.await_result(future)
         except AeorError as error:
             if error.status >= 500:  # noqa: PLR2004 - an error of the disk, not of this path
                 raise

@@ -71,7 +71,7 @@ from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.core.versions import Entry, Kind, covers
 from aeorsync.errors import AeorError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
@@ -175,11 +175,11 @@ class AeordbPeers:
 
     async def note_missing_chunks(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
-        await bridge.run(self._book.doubt)
+        await blocking.run(self._book.doubt)
 
     async def forget(self, link: int) -> None:
         """Delete all stored data of a peer connection."""
-        await bridge.run(self._book.forget, link)
+        await blocking.run(self._book.forget, link)
 
     async def tell(
         self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
@@ -199,7 +199,7 @@ class AeordbPeers:
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
-        reply = await bridge.run(self.page, puller.link.record.id, since, reader_filter)
+        reply = await blocking.run(self.page, puller.link.record.id, since, reader_filter)
         if reply.changes != Changes():
             puller.schedule_follow_up()
         return reply
@@ -328,7 +328,7 @@ class AeordbPullers:
         if token is not None and known is not None:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
-            await bridge.run(self.book.ack, token.link, token.turn)
+            await blocking.run(self.book.ack, token.link, token.turn)
             return await self._puller(known)
         connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
         are_seen = await asyncio.gather(*map(_pull_first, connected))
@@ -337,12 +337,12 @@ class AeordbPullers:
             if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
                 # A known peer without a token is starting over, and may have lost its data.
                 peer.is_first = True
-                await bridge.run(self.book.ack, link.record.id, 0)
+                await blocking.run(self.book.ack, link.record.id, 0)
                 return await self._puller(link)
         records = [link.record for link in links]
-        records = await bridge.run(_possible_aeordb_peers, records, self.book, self.links_book)
+        records = await blocking.run(_possible_aeordb_peers, records, self.book, self.links_book)
         given = self._given(records)
-        if await bridge.run(_any_resolves_to, request.host, records):
+        if await blocking.run(_any_resolves_to, request.host, records):
             _log.info("peer is not told anything until it is known which it is", host=request.host)
             return AeordbPuller(None, is_ready=False, given=given)
         return AeordbPuller(None, is_ready=True, given=given)

@@ -44,7 +44,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 _FILES: Final = b"/files/"
 _VIEW_FLAGS: Final = frozenset("rl")
@@ -141,7 +141,7 @@ async def make(call: Call) -> Json[ShareLink]:
 async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, in AeorDB's format."""
     path = paths.parse(Query.from_call(call).text("path") or "")
-    found = await bridge.run(_links_to, call.node, call.caller, path)
+    found = await blocking.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_link_path_hidden(record, call.caller.access))
     links = [_to_share_link(call.node, link_base_url(call), record) for record in told]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
@@ -158,7 +158,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
 async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     """Revoke a public link. If no link has this ID, delete the file at this path."""
     name = call.request.scope["path_params"]["key_id"]
-    links = await bridge.run(_links_to, call.node, call.caller, None)
+    links = await blocking.run(_links_to, call.node, call.caller, None)
     found = [record for record in links if str(record.key_id) == name.lower()]
     if not found:
         scope = {**call.request.scope, "path_prefix": _FILES}

@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.core.paths import ROOT
 from aeorsync.core.replication.failure_detector import Availability
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 routes = Routes()
 
@@ -94,8 +94,8 @@ class DashboardData(msgspec.Struct, frozen=True):
 async def show(call: Call) -> Json[DashboardData]:
     """Return the status of this node and its peer connections, for dashboards."""
     node, peers = call.node, await peer_states(call.node)
-    role = await bridge.run(lambda: node.member.roles.own)
-    policy = await bridge.run(node.repository.policies.at, ROOT)
+    role = await blocking.run(lambda: node.member.roles.own)
+    policy = await blocking.run(node.repository.policies.at, ROOT)
     conflicts = "global_lww" if policy.conflicts == "newest" else "causal"
     srv = (None if node.srv_peers is None else node.srv_peers.state) or SrvState("")
     pulls = bool(peers) and all(peer.direction.value == "pull" for peer in peers)

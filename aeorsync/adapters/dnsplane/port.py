@@ -26,7 +26,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import Note, msgpack_encoding
@@ -103,12 +103,12 @@ class ClusterPort:
             return wire.Pong()
         if isinstance(message, wire.Pull):
             async with self._turn:
-                return await bridge.run(self._senders.own_snapshot, self._node.wall.now_ms())
+                return await blocking.run(self._senders.own_snapshot, self._node.wall.now_ms())
         if isinstance(message, wire.AdminChange):
             return await self._admin.apply(message)
         if isinstance(message, wire.Snapshot):
             async with self._turn:
-                await bridge.run(self._import_snapshot, message)
+                await blocking.run(self._import_snapshot, message)
         return None
 
     def _import_snapshot(self, snapshot: wire.Snapshot) -> None:
@@ -193,10 +193,10 @@ class Session:
                 share.reserve(2 * length)  # the text, and the records in it
                 body = await self.reader.readexactly(length)
             # Parse in a thread, because a large message would block the event loop.
-            message = await bridge.run(wire.parse_message, body)
+            message = await blocking.run(wire.parse_message, body)
             response = None if message is None else await handle(message)
             if response is not None:
-                frame = await bridge.run(wire.encode, response)
+                frame = await blocking.run(wire.encode, response)
                 share.reserve(len(frame))
                 await self._send(frame)
 
@@ -237,8 +237,8 @@ class Admin:
             async with self._turn:
                 # Change the role first, because the node's settings may forbid it.
                 if role := _role(change):
-                    await bridge.await_result(member.roles.change(member.node_id, role))
-                await bridge.run(save_changes, self._given, self._node.repository, values)
+                    await blocking.await_result(member.roles.change(member.node_id, role))
+                await blocking.run(save_changes, self._given, self._node.repository, values)
                 self.token = str(values.get("cluster_token", self.token))
                 if change.cluster_sync_interval_seconds is not None:
                     member.set_sync_interval(change.cluster_sync_interval_seconds)

@@ -52,7 +52,7 @@ from aeorsync.errors import (
     RemovedError,
     UnauthorizedError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.sync_history import CycleSums
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.dates import format_date
@@ -161,14 +161,14 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> 
         )
     else:
         if link_to(node, known) is None:
-            fact = (await bridge.run(node.member.roster.facts.all)).get(known)
+            fact = (await blocking.run(node.member.roster.facts.all)).get(known)
             advertised = fact.addresses[0] if fact is not None and fact.addresses else None
             # Set the options now, because the connection is kept even if the node does not
             # respond.
             await node.member.add_peer(advertised or _route_to_url(call, location), terms, known)
         node_id = (await node.member.change_peer_on_both_ends(known, terms)).node_id
     if revoked:
-        await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
+        await blocking.run(node.member.roster.revocations.add, revoked, call.intent)
     return node_id
 
 
@@ -176,7 +176,7 @@ async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None)
     """Check that the node's own zone matches the shard in the request."""
     if order.shard is None:
         return
-    facts = await bridge.run(call.node.member.roster.facts.all)
+    facts = await blocking.run(call.node.member.roster.facts.all)
     fact = None if node_id is None else facts.get(node_id)
     if fact is None or fact.zone != str(order.shard):
         raise BadRequestError(
@@ -211,9 +211,9 @@ def _key(stated: Credentials | str) -> str:
 async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
     """Return the status of the peer connections."""
     node, peers = call.node, await peer_states(call.node)
-    names = await bridge.run(node.member.names)
-    sums = await bridge.run(node.sync_stats.history.sums)
-    written = await bridge.run(_last_written, node.repository)
+    names = await blocking.run(node.member.names)
+    sums = await blocking.run(node.sync_stats.history.sums)
+    written = await blocking.run(_last_written, node.repository)
     own = node.member.node_id
     return ClusterConnections(
         connections=[_connection(peer, sums, written) for peer in peers],
@@ -390,10 +390,10 @@ async def find_node(call: Call, name: str) -> int | None:
     """Return the id of the node with this name or address, or None if it is unknown."""
     node = call.node
     removed = await node.member.roster.removed()
-    facts = await bridge.run(node.member.roster.facts.all)
+    facts = await blocking.run(node.member.roster.facts.all)
     known: dict[int, set[str]] = {}
     labels = {peer.node_id: peer.label for peer in node.member.peers() if peer.label}
-    for node_id, called in {**await bridge.run(node.member.names), **labels}.items():
+    for node_id, called in {**await blocking.run(node.member.names), **labels}.items():
         known.setdefault(node_id, set()).update((called, str(node_id)))
     for node_id, fact in facts.items():
         known.setdefault(node_id, set()).update((fact.name, *_spellings(fact.addresses)))

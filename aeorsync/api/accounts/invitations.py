@@ -38,7 +38,7 @@ from aeorsync.errors import (
     StaleError,
     UnauthorizedError,
 )
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire import limits
@@ -208,7 +208,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
         raise
     guest = parse_body(plain, Invitee, is_lenient=True)
     admission = await admit_guest(node, found, guest, by=request.exchange)
-    may_write = await bridge.run(_may_write, node, found.terms, admission.record)
+    may_write = await blocking.run(_may_write, node, found.terms, admission.record)
     welcome = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
@@ -216,7 +216,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
         path=found.terms.path,
         may_write=may_write,
         cluster=node.cluster,
-        authority=(await bridge.run(get_cluster_ca, node.signing_key)).certificate,
+        authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
     return json_response(TakeReply(secret.encrypt(msgspec.json.encode(welcome))), headers=NO_STORE)
@@ -259,7 +259,7 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
         raise ConflictError(f"this code is for a node: {command}")
 
     async def create_credential() -> Admission:
-        keys = await bridge.run(_keys_visible_to_inviter, node, terms)
+        keys = await blocking.run(_keys_visible_to_inviter, node, terms)
         name = _machine_name(guest.name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
@@ -277,8 +277,8 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
             if terms.inviter_key_id is None
             else dots.author_mark_of_key(terms.inviter_key_id)
         )
-        adding = await bridge.run(node.accounts.add, record, terms.inviter_key_id, by)
-        made = await bridge.await_result(adding)
+        adding = await blocking.run(node.accounts.add, record, terms.inviter_key_id, by)
+        made = await blocking.await_result(adding)
         return Admission(made.label or name, text, made)
 
     return await found.redeem(by, create_credential, node.wall.monotonic())

@@ -65,7 +65,7 @@ from aeorsync.errors import (
     DeniedError,
     NotFoundError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts, new_key, no_key
 from aeorsync.wire.limits import MAX_JSON
 
@@ -114,14 +114,14 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
 @routes.add("GET", "/auth/keys", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the caller's API keys, including revoked keys."""
-    reply = await bridge.run(_list_visible_keys, call.node, call.caller, link_base_url(call))
+    reply = await blocking.run(_list_visible_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
 @routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_user_names(call: Call) -> Json[UserNames]:
     """List the users for whom the caller may create keys."""
-    names = await bridge.run(usernames, call.node.accounts)
+    names = await blocking.run(usernames, call.node.accounts)
     user = call.caller.user
     if not call.caller.is_root:
         names = {user: names[user]} if user in names else {}
@@ -140,7 +140,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
     key_id = uuid_path_parameter(call, "key_id")
-    await bridge.run(_require_visible_key, call.node, call.caller, key_id)
+    await blocking.run(_require_visible_key, call.node, call.caller, key_id)
     return await commit_revocation(call, key_id, with_descendants=with_descendants)
 
 
@@ -156,7 +156,7 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
     key_id = uuid_path_parameter(call, "key_id")
-    await bridge.run(_require_visible_key, call.node, call.caller, key_id)
+    await blocking.run(_require_visible_key, call.node, call.caller, key_id)
     is_bare = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
     if not is_bare and not call.caller.is_root:
         raise DeniedError(
@@ -204,7 +204,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
 @routes.add("GET", "/auth/keys/admin", parameters=PAGING_PARAMETERS)
 async def list_all_keys(call: Call) -> Json[KeysReply]:
     """List the API keys of all users."""
-    reply = await bridge.run(_list_all_keys, call.node, call.caller, link_base_url(call))
+    reply = await blocking.run(_list_all_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
@@ -245,7 +245,7 @@ def _list_all_keys(node: Node, caller: Caller, base: str) -> KeysReply:
 async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
     """Create a public link; see `issue_key`."""
     base, seal = link_base_url(call), call.node.seal_secret
-    warnings = await bridge.run(_link_warnings, call.node, call.caller, request)
+    warnings = await blocking.run(_link_warnings, call.node, call.caller, request)
 
     def reply(_: str, record: KeyRecord) -> Json[PublicLinkMade]:
         if record.public_link is None:
@@ -319,7 +319,7 @@ async def commit_revocation(
         ConflictError: The key is stored in an identity file.
     """
     accounts = call.node.accounts
-    if await bridge.run(accounts.by_id, key_id) is None:
+    if await blocking.run(accounts.by_id, key_id) is None:
         raise no_key()
     return await call.commit(
         lambda by: accounts.revoke([key_id], by, with_made=with_descendants),
@@ -346,7 +346,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
         changes["expires_at"] = delegation.expiry_ms(now, patch.expires_in_days)
 
     if patch.user_id is not UNSET:
-        if patch.user_id not in await bridge.run(usernames, call.node.accounts):
+        if patch.user_id not in await blocking.run(usernames, call.node.accounts):
             raise NotFoundError("there is no such user")
         changes["user_id"] = patch.user_id
 

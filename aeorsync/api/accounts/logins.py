@@ -10,7 +10,7 @@ from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.errors import (
     UnauthorizedError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.wire import limits
 
@@ -27,7 +27,7 @@ async def issue_token(call: Call) -> Json[TokenReply]:
     record = await verify_login_key(call, request.api_key)
     refresh = None
     if request.include_refresh:
-        refresh = await bridge.await_result(
+        refresh = await blocking.await_result(
             node.accounts.chains.begin(record.key_id, record.expires_at)
         )
     return _token_response(call, record, refresh)
@@ -42,7 +42,7 @@ async def verify_login_key(call: Call, text: str) -> KeyRecord:
     """
     node = call.node
     key = ApiKey.parse(text)
-    record = await bridge.run(node.accounts.find, text)
+    record = await blocking.run(node.accounts.find, text)
     if record is None:
         node.limits.logins.count_attempt(key.id_prefix, node.wall.monotonic())
         node.count_failed_login(call.request.scope)
@@ -58,7 +58,7 @@ async def require_valid_key(call: Call, record: KeyRecord) -> None:
         raise UnauthorizedError("API key has been revoked")
     if not record.is_usable(call.node.wall.now_ms()):
         raise UnauthorizedError("API key has expired")
-    if not await bridge.run(call.node.accounts.has_user, record):
+    if not await blocking.run(call.node.accounts.has_user, record):
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
 
 
@@ -78,13 +78,13 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     request = await call.body(RefreshRequest, limits.MAX_LOGIN_JSON)
     token = RefreshToken.parse(request.refresh_token)
     node.limits.logins.count_attempt(token.name, node.wall.monotonic())
-    record = await bridge.run(_key_of_refresh_token, node.accounts, token, node.wall.now_ms())
+    record = await blocking.run(_key_of_refresh_token, node.accounts, token, node.wall.now_ms())
     if record is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()
     successor = refresh_tokens.next_token(token, node.seal_secret)
     rotating = node.accounts.chains.rotate(token, successor, record.expires_at)
-    next_token = await bridge.await_result(rotating)
+    next_token = await blocking.await_result(rotating)
     if next_token is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()

@@ -23,7 +23,7 @@ from aeorsync.core.auth.public_links import DEFAULT_UPLOAD_BYTES, PublicLink
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
-from aeorsync.runtime import bridge, passwords
+from aeorsync.runtime import blocking, passwords
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.public_links import LinkUse, is_shared_item
@@ -125,7 +125,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off at this node")
     _validate_link_request(request)
-    created = await bridge.run(
+    created = await blocking.run(
         _check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in
     )
     title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
@@ -140,7 +140,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         thing_created=created,
         title=title,
         hand_in=request.hand_in,
-        password_hash=await bridge.run(passwords.hash_password, password) if password else None,
+        password_hash=await blocking.run(passwords.hash_password, password) if password else None,
         downloads=request.downloads,
         space=request.space or DEFAULT_UPLOAD_BYTES,
     )
@@ -149,7 +149,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if created == 0 and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, observer=None)
         with suppress(ReadOnlyError):
-            await bridge.await_result(
+            await blocking.await_result(
                 node.repository.commit(partial(_create_folder_entry, path), by)
             )
     return record

@@ -31,7 +31,7 @@ from aeorsync.errors import (
     ConflictError,
     NotFoundError,
 )
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.accounts import no_user
 
 routes = Routes()
@@ -68,7 +68,7 @@ async def create_user(call: Call) -> Json[UserReply]:
 @routes.add("GET", "/system/users", parameters=PAGING_PARAMETERS)
 async def list_users(call: Call) -> Json[UsersReply]:
     """List the users."""
-    reply = UsersReply(await bridge.run(_all_user_replies, call.node))
+    reply = UsersReply(await blocking.run(_all_user_replies, call.node))
     return list_response(call, reply, lambda one: one.user_id)
 
 
@@ -76,7 +76,7 @@ async def list_users(call: Call) -> Json[UsersReply]:
 async def show_user(call: Call) -> Json[UserReply]:
     """Get a user."""
     user_id = uuid_path_parameter(call, "user_id")
-    for reply in await bridge.run(_all_user_replies, call.node):
+    for reply in await blocking.run(_all_user_replies, call.node):
         if reply.user_id == user_id:
             return json_response(reply)
     raise no_user()
@@ -94,7 +94,7 @@ async def update_user(call: Call) -> Json[UserReply]:
     changes = _patched_fields(await call.body(UserPatch))
     user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users
-    others = [user for user in await bridge.run(users.all) if user.user_id != user_id]
+    others = [user for user in await blocking.run(users.all) if user.user_id != user_id]
     return await call.commit(
         lambda by: users.change(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
         lambda changed: json_response(_user_reply(changed, others)),

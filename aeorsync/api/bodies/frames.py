@@ -18,7 +18,7 @@ from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import AeorError, BadRequestError, CorruptError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire.compression import Compressor, Encoding, negotiate_encoding
@@ -59,7 +59,7 @@ async def framed_response(request: Request, frames: bytes | AsyncIterator[bytes]
     is_gzip = requested_encoding(request) is Encoding.GZIP
     headers = _GZIP if is_gzip else None
     if isinstance(frames, bytes):
-        body = await bridge.run(_compress, frames) if is_gzip else frames
+        body = await blocking.run(_compress, frames) if is_gzip else frames
         return Response(body, headers=headers, media_type=FRAMES_TYPE)
     parts = _compress_parts(frames) if is_gzip else frames
     return StreamingResponse(parts, headers=headers, media_type=FRAMES_TYPE)
@@ -73,7 +73,7 @@ def _compress(data: bytes) -> bytes:
 async def _compress_parts(parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     compressor = Compressor()
     async for part in parts:
-        if compressed := await bridge.run(compressor.feed, part):
+        if compressed := await blocking.run(compressor.feed, part):
             yield compressed
     yield compressor.finish()
 
@@ -156,7 +156,7 @@ class ChunkReceiver:
     async def _flush_and_record(self) -> None:
         """Make the chunks durable, and record which caller uploaded them."""
         if self._flushes:
-            await bridge.run(self._repository.flush)
+            await blocking.run(self._repository.flush)
         caller = self._call.caller
         before = await self._call.node.files.chunk_access.record_uploads(
             caller.owner, caller.access, self._chunk_ids
@@ -171,7 +171,7 @@ class ChunkReceiver:
         group, self._buffered = self._buffered, []
         self._storing_size, self._size = self._size, 0
         if group:
-            self._storing = asyncio.create_task(bridge.run(self._store_group, group))
+            self._storing = asyncio.create_task(blocking.run(self._store_group, group))
 
     async def _wait_stored(self) -> None:
         """Wait until the current group is stored, and release its memory."""

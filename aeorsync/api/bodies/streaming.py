@@ -33,7 +33,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.versions import Content
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.socket_writer import ASGI_EXTENSION, ByteSink, SocketWriterProvider
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
@@ -265,14 +265,14 @@ class BlockingFileReader:
 
 async def stream_in_threads(
     generator: Generator[bytes, None, None],
-    run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
+    run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = blocking.run,
 ) -> AsyncGenerator[bytes, None]:
     """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH_BYTES`."""
     try:
         while batch := await run(partial(next_batch, generator)):
             yield batch
     finally:
-        await bridge.run_shielded(generator.close)
+        await blocking.run_shielded(generator.close)
 
 
 def next_batch(generator: Iterator[bytes]) -> bytes:
@@ -296,7 +296,7 @@ async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwarg
     Raises:
         LostChunkError: No peer sent the chunk in time.
     """
-    return await with_async_recovery(node, partial(bridge.run, read, *args, **kwargs))
+    return await with_async_recovery(node, partial(blocking.run, read, *args, **kwargs))
 
 
 async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T:

@@ -16,7 +16,7 @@ from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 MEDIA = "application/x-x509-ca-cert"
 """Browsers offer to install a certificate with this media type."""
@@ -60,7 +60,7 @@ class CertificatesReply(ListReply, frozen=True):
 @routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(MEDIA,))
 async def show_authority(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
-    authority = await bridge.run(get_cluster_ca, call.node.signing_key)
+    authority = await blocking.run(get_cluster_ca, call.node.signing_key)
     return Response(authority.certificate, media_type=MEDIA)
 
 
@@ -69,9 +69,9 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     """List the certificates of the members."""
     node = call.node
     known = {node.member.node_id, *await node.member.roster.present()}
-    names = await bridge.run(node.member.names)
+    names = await blocking.run(node.member.names)
     reply = CertificatesReply(
-        fingerprint=(await bridge.run(get_cluster_ca, node.signing_key)).fingerprint,
+        fingerprint=(await blocking.run(get_cluster_ca, node.signing_key)).fingerprint,
         items=[_state(node, one, names.get(one)) for one in sorted(known)],
     )
     return list_response(call, reply, lambda one: one.node_id)
@@ -98,8 +98,8 @@ async def revoke(call: Call) -> Json[CertificateState]:
         revocations.until(node_id) + 1 if shown is None else Serial.from_int(shown).key_created
     )
     made = max(now, latest)
-    await bridge.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
-    names = await bridge.run(node.member.names)
+    await blocking.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
+    names = await blocking.run(node.member.names)
     return json_response(_state(node, node_id, names.get(node_id)))
 
 

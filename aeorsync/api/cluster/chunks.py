@@ -41,7 +41,7 @@ from aeorsync.errors import (
     OverloadedError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.socket_writer import ByteSink, SocketWriter
 from aeorsync.storage.content.files import LostChunkError
@@ -152,7 +152,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     if wants_frames(call.request):
         read = _select_reader(call.request, repository, bases)
         if read is _frame_batch and len(allowed) == len(names):
-            stored = await bridge.run(stored_chunks_response, call.node, names)
+            stored = await blocking.run(stored_chunks_response, call.node, names)
             if stored is not None:
                 return stored
         frames = _stream_frames(
@@ -168,7 +168,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
     if is_bounded and len(pairs) * projected_json_size(limits.MAX_CHUNK) > PROJECTED_MAX:
-        fitting = await bridge.run(_count_fitting_chunks, repository, pairs)
+        fitting = await blocking.run(_count_fitting_chunks, repository, pairs)
         if fitting < len(pairs):
             return _too_large_response(fitting)
     return StreamingResponse(
@@ -186,9 +186,9 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], DeltaBases]
         read = _raw_ids
     if call.caller.is_peer:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
-        return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
+        return await blocking.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.reserve))
+        return await blocking.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.reserve))
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], DeltaBases]:
@@ -242,7 +242,7 @@ async def _stream_json(
     yield b'{"chunks":['
     separator = b""
     sent = 0
-    is_limited = await bridge.run(lambda: node.repository.placement.is_limited)
+    is_limited = await blocking.run(lambda: node.repository.placement.is_limited)
     step = _FETCHED if is_limited else max(1, len(pairs))
     for at in range(0, len(pairs), step):
         some = pairs[at : at + step]
@@ -314,7 +314,7 @@ async def _stream_frames(
         async for (frames,) in _batches(shown, joined):
             yield bytes(frames)
         asks = lacking and not is_held_only
-        lost = await bridge.run(_recoverable_chunks, repository, lacking) if asks else []
+        lost = await blocking.run(_recoverable_chunks, repository, lacking) if asks else []
         sought = set(lost)
         lacking = [name for name in lacking if name not in sought]
         for at in range(0, len(lost), _FETCHED):
@@ -400,7 +400,7 @@ async def _batches(
     """Read ``items`` in threads, about `_BATCH_BYTES` at a time."""
     at, count = 0, _BATCH_MIN
     while at < len(items):
-        found = await bridge.run(read, items[at : at + count])
+        found = await blocking.run(read, items[at : at + count])
         yield found
         at += count
         size = sum(map(len, found))

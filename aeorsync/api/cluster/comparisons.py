@@ -35,7 +35,7 @@ from aeorsync.errors import (
     NotFoundError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.nodes import NodeBodies
 from aeorsync.storage.tree.views import HOLD_S
@@ -87,13 +87,13 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
     names, sees_system = _read_ids(call, body)
     if not (call.caller.is_peer or sees_system):
         raise DeniedError("tree nodes include the system namespace; set include_system: true")
-    head, found = await bridge.run(_read, call.node, names)
+    head, found = await blocking.run(_read, call.node, names)
     if not names:
         asyncio.get_running_loop().call_later(
             HOLD_S + 1, call.node.files.comparison_views.close_expired
         )
     if wants_frames(call.request):
-        frames = await bridge.run(_frames, call.node, head, found)
+        frames = await blocking.run(_frames, call.node, head, found)
         return Response(frames, media_type=FRAMES_TYPE)
     return json_response(
         NodesReply(
@@ -168,7 +168,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
             f"a request may list at most {MAX_PER_REQUEST} files, and as many trees"
         )
     holdings = call.node.member.holdings
-    whole = await bridge.run(holdings.complete_trees, request.trees)
+    whole = await blocking.run(holdings.complete_trees, request.trees)
     reply = await holdings.confirm(request.files)
     return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 

@@ -11,7 +11,7 @@ from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_respon
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.sync_stats import CycleStopped
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.peers import CyclesNoted, CyclesTold
 
@@ -89,7 +89,7 @@ async def record_cycles(call: Call) -> Json[CyclesNoted]:
     link = call.node.member.links.by_node_id(peer)
     address = "" if link is None else link.record.address
     if request.cycles:
-        await bridge.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
+        await blocking.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
     if request.taken is not None and call.caller.is_peer:
         run = caller_run_id(call.request.scope) or 0
         await call.node.member.guarantees.record_acknowledgement(peer, request.taken, run)

@@ -31,7 +31,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.repository import Repository
@@ -70,11 +70,11 @@ async def deleted_paths(call: Call) -> Json[TrashReply]:
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
-    found, remaining = await bridge.run(_look_up, repository, request.paths, access)
-    wanted = await bridge.run(_find_versions, repository, request.versions, access)
+    found, remaining = await blocking.run(_look_up, repository, request.paths, access)
+    wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
-    return json_response(await bridge.run(_reply, repository, found, wanted, remaining))
+    return json_response(await blocking.run(_reply, repository, found, wanted, remaining))
 
 
 class _DeletedPaths:

@@ -64,7 +64,7 @@ from aeorsync.core.replication.cursors import (
 from aeorsync.core.replication.knowledge import to_vector
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, DeniedError, TooLargeError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits

@@ -26,7 +26,7 @@ from aeorsync.errors import (
     DeniedError,
     NotFoundError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.members import Members, Membership
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.records.roles import PLAIN, Role
@@ -99,7 +99,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     node = call.node
     known = await node.member.roster.members()
     links = _links(node)
-    reports = await bridge.run(_collect_reports, node, links)
+    reports = await blocking.run(_collect_reports, node, links)
     reply = MembersReply([_state(node, member, links, reports) for member in known.values()])
     return list_response(call, reply, lambda one: one.node_id)
 
@@ -125,7 +125,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)
     return json_response(
-        _state(node, member, links, await bridge.run(_collect_reports, node, links))
+        _state(node, member, links, await blocking.run(_collect_reports, node, links))
     )
 
 

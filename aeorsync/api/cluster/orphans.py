@@ -8,7 +8,7 @@ from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 routes = Routes()
 
@@ -36,8 +36,8 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     member = node.member
     if node_id not in {member.node_id, *await member.roster.present()}:
         raise NotFoundError(f"node {node_id} is no member of this cluster")
-    found = await bridge.run(find_orphans, node.repository, node_id)
-    names = await bridge.run(member.names)
+    found = await blocking.run(find_orphans, node.repository, node_id)
+    names = await blocking.run(member.names)
     name = names.get(node_id) or f"node {node_id}"
     lacking = sum(one.moves.lacking for one in await work_of_all(node) if one.node_id != node_id)
     lines = describe_orphans(found, name)

@@ -34,7 +34,7 @@ from aeorsync.errors import (
     ConflictError,
     NotFoundError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.members import Members
@@ -107,7 +107,7 @@ async def peer_states(node: Node) -> list[PeerState]:
 
 async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
     """Add the peers' names to the states of peer connections."""
-    names = await bridge.run(node.member.names)
+    names = await blocking.run(node.member.names)
     return [msgspec.structs.replace(peer, name=names.get(peer.node_id)) for peer in peers]
 
 
@@ -125,7 +125,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
     request = await call.body(PeerRequest)
     if not request.address:
         raise BadRequestError("a peer needs an address")
-    request = await bridge.run(with_stored_paths, call.node.repository, request)
+    request = await blocking.run(with_stored_paths, call.node.repository, request)
     peer = await call.node.member.add_peer(request.address, request, request.node_id)
     return json_response((await with_peer_names(call.node, [peer]))[0], 201)
 
@@ -141,7 +141,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
 async def change_peer(call: Call) -> Json[PeerState]:
     """Update the settings of a peer connection."""
     node_id, terms = _peer_id(call), await call.body(PeerPatch)
-    terms = await bridge.run(with_stored_paths, call.node.repository, terms)
+    terms = await blocking.run(with_stored_paths, call.node.repository, terms)
     peer = await call.node.member.change_peer(node_id, terms)
     return json_response((await with_peer_names(call.node, [peer]))[0])
 
@@ -204,7 +204,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     )
     # The record is written first, so that no node gets the key without one.
     await _write_join_record(call, record)
-    left = tuple(sorted(await bridge.run(Members(node.repository).left)))
+    left = tuple(sorted(await blocking.run(Members(node.repository).left)))
     reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
     return json_response(reply, headers=NO_STORE)
 
@@ -214,7 +214,7 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
 
     An offline node with the name may be the one that is now starting over, so it does not count.
     """
-    facts = await bridge.run(node.member.roster.facts.all)
+    facts = await blocking.run(node.member.roster.facts.all)
     here = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
     for node_id in (here | {node.member.node_id}) & facts.keys() - {joining}:
         if facts[node_id].name == name:
@@ -226,12 +226,12 @@ async def _write_join_record(call: Call, record: JoinRecord) -> None:
     path = join(AUDIT, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
-    content = await bridge.run(repository.store_bytes, data)
+    content = await blocking.run(repository.store_bytes, data)
 
     def operation(draft: Draft) -> None:
         put_file(draft, path, FileState(content, "application/json"))
 
-    await bridge.await_result(repository.commit(operation, call.intent))
+    await blocking.await_result(repository.commit(operation, call.intent))
 
 
 @routes.add(

@@ -23,7 +23,7 @@ from aeorsync.core.placement import PARTITIONS, partition_of
 from aeorsync.core.policies import Copies, to_glob
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError, CorruptError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.placement import EVERYWHERE, Placement, Rule
 
 _PEER_TIMEOUT_S: Final = 3.0
@@ -160,7 +160,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     text = Query.from_call(call).text("path")
     path = None if text is None else parse(text)
     present = await call.node.member.roster.present()
-    reply = await bridge.run(_placement, call.node, present, path)
+    reply = await blocking.run(_placement, call.node, present, path)
     return list_response(call, reply, lambda one: one.folders[0])
 
 

@@ -27,7 +27,7 @@ from aeorsync.core.policies import (
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.core.thinning import MAX_KEEP_S
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 _ONE_COPY: Final = "each file there is on one node only: if its disk breaks, the file is lost"
 
@@ -117,7 +117,7 @@ class PolicyRemoved(msgspec.Struct, frozen=True):
 async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies
-    table, nodes = await bridge.run(lambda: policies.table), await _nodes(call)
+    table, nodes = await blocking.run(lambda: policies.table), await _nodes(call)
     items = [_state(policy, nodes, table) for policy in table.configured.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
     return list_response(call, reply, lambda one: one.path)
@@ -157,8 +157,8 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         text = "specify a setting: consistency, conflicts, writers, copies, zones or keep_versions"
         raise BadRequestError(text)
     policies = call.node.repository.policies
-    policy = await bridge.await_result(policies.change(folder, settings, call.intent))
-    return json_response(_state(policy, nodes, await bridge.run(lambda: policies.table)))
+    policy = await blocking.await_result(policies.change(folder, settings, call.intent))
+    return json_response(_state(policy, nodes, await blocking.run(lambda: policies.table)))
 
 
 @routes.add(
@@ -174,14 +174,14 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     if not text:
         raise BadRequestError("specify the folder: ?path=/photos")
     folder = parse_folder(text)
-    await bridge.await_result(call.node.repository.policies.remove(folder, call.intent))
+    await blocking.await_result(call.node.repository.policies.remove(folder, call.intent))
     return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))
 
 
 async def _nodes(call: Call) -> _Nodes:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
-    names = await bridge.run(call.node.member.names)
-    facts = await bridge.run(call.node.member.roster.facts.all)
+    names = await blocking.run(call.node.member.names)
+    facts = await blocking.run(call.node.member.roster.facts.all)
     gone = await call.node.member.roster.removed()
     return _Nodes(
         {node: f"{name} (removed)" if node in gone else name for node, name in names.items()},

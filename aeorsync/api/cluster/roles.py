@@ -7,7 +7,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 routes = Routes()
 
@@ -60,7 +60,7 @@ async def change_role(call: Call) -> Json[RoleState]:
     known = (await member.roster.members()).get(node_id)
     if node_id != member.node_id and (known is None or known.is_removed):
         raise NotFoundError(f"node {node_id} is no member of this cluster")
-    await bridge.await_result(member.roles.change(node_id, settings, call.intent))
-    role = await bridge.run(member.roles.of, node_id)
+    await blocking.await_result(member.roles.change(node_id, settings, call.intent))
+    role = await blocking.run(member.roles.of, node_id)
     state = RoleState(node_id, role.replica_only, role.reject_local_writes, given=list(role.given))
     return json_response(state)

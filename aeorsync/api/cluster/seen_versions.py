@@ -62,7 +62,7 @@ from aeorsync.errors import (
     CorruptError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import past_versions
@@ -97,12 +97,12 @@ async def seen(call: Call) -> Json[SeenReply]:
         raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
     access = call.caller.access
     node = call.node
-    statuses = await bridge.run(_statuses, node, request.versions, access)
+    statuses = await blocking.run(_statuses, node, request.versions, access)
     if _not_caught_up(request.versions, statuses) and node.member.peers():
         with suppress(TimeoutError):
             async with asyncio.timeout(_PULL_TIMEOUT_S):
                 await node.member.trigger()
-        statuses = await bridge.run(_statuses, node, request.versions, access)
+        statuses = await blocking.run(_statuses, node, request.versions, access)
     behind = _not_caught_up(request.versions, statuses)
     stands, past, _, ahead = (
         [path for path in statuses if statuses[path] is status] for status in VersionStatus
@@ -113,10 +113,10 @@ async def seen(call: Call) -> Json[SeenReply]:
         waits += await _kept_back(node, left)
     unknown = (path for path in request.versions if path not in statuses)
     hidden = [path for path in unknown if not _may_anything(access, path)]
-    diverged = await bridge.run(_diverged, node, (*stands, *past))
-    older = await bridge.run(_superseded_paths, node, request.contents, access)
+    diverged = await blocking.run(_diverged, node, (*stands, *past))
+    older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
-    confirmed = await bridge.run(_confirmed_deletions, node, ended, access) if ended else []
+    confirmed = await blocking.run(_confirmed_deletions, node, ended, access) if ended else []
     return json_response(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
 
 
@@ -143,7 +143,7 @@ async def deletions(call: Call) -> Json[DeletionsReply]:
             entries = {key: view.entry(key) for key in allowed} if request.confirm else {}
         return DeletionsReply({text: deletion.updated for text, _, deletion in found}), entries
 
-    reply, entries = await bridge.run(find)
+    reply, entries = await blocking.run(find)
     if not entries:
         return json_response(reply)
 

@@ -10,7 +10,7 @@ from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.cluster.srv_peers import SrvState
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.search.search import SearchState
 from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.records.exposed_keys import ExposedKey
@@ -79,7 +79,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     head = node.repository.head
     await member.absence.recheck_clock()
     peers = await peer_states(node)
-    names = await bridge.run(node.member.names)
+    names = await blocking.run(node.member.names)
     has_lost = node.repository.placement.has_lost
     return json_response(
         StatusReply(
@@ -96,12 +96,14 @@ async def show_status(call: Call) -> Json[StatusReply]:
             cluster=node.cluster,
             consistency=str(node.member.guarantees.settings.level),
             srv=None if node.srv_peers is None else node.srv_peers.state,
-            search=None if node.search is None else await bridge.run(node.search.state),
+            search=None if node.search is None else await blocking.run(node.search.state),
             exposed_keys=node.files.exposed_keys.found,
             held_back=node.repository.store.held_back,
             lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
-            full_disk=disk_warning(await bridge.run(disk_used_fraction, node.folder)),
-            old_versions=await bridge.run(eviction.describe, node.repository, node.wall.now_ms()),
+            full_disk=disk_warning(await blocking.run(disk_used_fraction, node.folder)),
+            old_versions=await blocking.run(
+                eviction.describe, node.repository, node.wall.now_ms()
+            ),
         )
     )
 

@@ -13,7 +13,7 @@ from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 routes = Routes()
 
@@ -44,7 +44,7 @@ async def first_link(node: Node, url: str, root_key: str | None) -> str:
 
     The URL signs in with ``root_key``, if this start created one.
     """
-    record = None if root_key is None else await bridge.run(node.accounts.find, root_key)
+    record = None if root_key is None else await blocking.run(node.accounts.find, root_key)
     return _address(node, url, None if record is None else record.key_id)
 
 

@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Routes
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 
 MEDIA = "image/svg+xml"
@@ -29,7 +29,7 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 async def draw(call: Call) -> Response:
     """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
-    picture = await bridge.run(_render_qr_svg, request.text)
+    picture = await blocking.run(_render_qr_svg, request.text)
     return Response(picture, media_type=MEDIA, headers=NO_STORE)
 
 

@@ -30,7 +30,7 @@ from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.errors import BadRequestError, UnauthorizedError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.wire import limits
 
@@ -95,10 +95,10 @@ async def sign_in(call: Call) -> Json[Session]:
         record = await redeem_code(call, given, request.name)
     else:
         record = await (verify_login_key(call, given) if request.key else _check_link(call, given))
-    token = await bridge.await_result(
+    token = await blocking.await_result(
         node.accounts.chains.begin(record.key_id, record.expires_at, in_browser=True)
     )
-    access = await bridge.run(node.accounts.access, record)
+    access = await blocking.run(node.accounts.access, record)
     if access is None:
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
     caller = Caller(record.user_id, key_id=record.key_id, access=access)
@@ -111,7 +111,7 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
     """Redeem a sign-in link and return the record of its API key."""
     node = call.node
     key_id = node.sign_in_links.redeem(code, node.wall.monotonic())
-    record = None if key_id is None else await bridge.run(node.accounts.by_id, key_id)
+    record = None if key_id is None else await blocking.run(node.accounts.by_id, key_id)
     if record is None:
         node.count_failed_login(call.request.scope)
         raise UnauthorizedError(
@@ -137,22 +137,22 @@ async def show_session(call: Call) -> Json[Session | None]:
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:
-        await bridge.await_result(call.node.accounts.chains.end(call.caller.session))
+        await blocking.await_result(call.node.accounts.chains.end(call.caller.session))
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 
 async def _session_response(call: Call, caller: Caller) -> Json[Session]:
     accounts, key_id = call.node.accounts, caller.key_id
-    key = None if key_id is None else await bridge.run(accounts.by_id, key_id)
+    key = None if key_id is None else await blocking.run(accounts.by_id, key_id)
     reply = Session(
-        username=await bridge.run(_username, accounts, caller.user),
+        username=await blocking.run(_username, accounts, caller.user),
         label=None if key is None else key.label,
         key_id=key_id,
         is_root=caller.is_root,
         expires_at=None if key is None else key.expires_at,
         node_url=call.node.address or base_url(call.request.scope),
         node_id=call.node.member.node_id,
-        node_name=(await bridge.run(call.node.member.names)).get(call.node.member.node_id),
+        node_name=(await blocking.run(call.node.member.names)).get(call.node.member.node_id),
         version=__version__,
     )
     return json_response(reply, headers=NO_STORE)

@@ -12,7 +12,7 @@ from aeorsync.api.dav.locks import Locks
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.paths import TreePath
-from aeorsync.runtime.bridge import run
+from aeorsync.runtime.blocking import run
 
 
 async def clear_annotations(call: Call, path: TreePath) -> None:

@@ -22,7 +22,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, ConflictError, DeniedError, PreconditionError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
@@ -123,7 +123,7 @@ async def run_limited(call: Call, work: Callable[[], T]) -> T:
     if depth > _SHORT_DEPTH or sum(map(len, headers.getlist("if"))) > _SHORT_IF:
         # Not `Call.run_queued`, which would consume the body of a PUT.
         return await call.node.limits.walks.run(work, call.memory.owner)
-    return await bridge.run(work)
+    return await blocking.run(work)
 
 
 class Gate:

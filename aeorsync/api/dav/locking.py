@@ -37,7 +37,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import randomness
-from aeorsync.runtime.bridge import await_result, run
+from aeorsync.runtime.blocking import await_result, run
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft

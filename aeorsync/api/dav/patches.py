@@ -30,7 +30,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import BadRequestError, FullError, LockedError, PreconditionError
-from aeorsync.runtime.bridge import await_result, run
+from aeorsync.runtime.blocking import await_result, run
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState

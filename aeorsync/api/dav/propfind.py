@@ -22,7 +22,7 @@ from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.wire.limits import KIB
 
 MAX_BODY: Final = 256 * KIB

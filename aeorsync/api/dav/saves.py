@@ -33,7 +33,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.knowledge import merge_vectors
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
-from aeorsync.runtime.bridge import await_result
+from aeorsync.runtime.blocking import await_result
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.commit.resolved_conflicts import (

@@ -22,7 +22,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError, ReadOnlyError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB
@@ -55,7 +55,7 @@ async def commit_in_groups(
     """
     labels, extents = list(changes), list(changes.values())
     while labels:
-        count = await bridge.run(_count_first_group, call, extents)
+        count = await blocking.run(_count_first_group, call, extents)
         with call.node.limits.budget.new_reservation(call.memory.owner) as memory:
             await commit_group(replace(call, memory=memory), labels[:count])
         del labels[:count], extents[:count]
@@ -70,7 +70,7 @@ async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
     try:
         if isinstance(change, AeorError):
             raise change
-        return await bridge.await_result(change)
+        return await blocking.await_result(change)
     except ReadOnlyError:
         raise
     except AeorError as error:
@@ -91,7 +91,7 @@ async def prepare_if_large(
         call.memory.reserve(_ENTRY_COST * count(_MAX_CHARGED_ENTRIES))
         return repository.run_detached(operation, call.intent)
 
-    if not call.node.is_current_tree or await bridge.run(count, limit + 1) <= limit:
+    if not call.node.is_current_tree or await blocking.run(count, limit + 1) <= limit:
         return operation
     # Wait for a slot regardless of the queue length, because this may be one step of several.
     return await call.node.limits.walks.run_continuation(prepare, call.memory.owner)

@@ -60,7 +60,7 @@ from aeorsync.errors import (
     PreconditionError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes import moves, operations
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
 from aeorsync.storage.changes.permissions import require_create
@@ -332,10 +332,10 @@ async def snapshot_before_delete(call: Call, path: TreePath) -> None:
         return  # in a fork nothing is lost
     if not (access.may(path, Op.DELETE) or access.may(path, Op.UPDATE)):
         return  # the request is about to be rejected
-    if not await bridge.run(_wants_snapshot, repository, path, call.node.wall.now_ms()):
+    if not await blocking.run(_wants_snapshot, repository, path, call.node.wall.now_ms()):
         return
     with suppress(DeniedError):  # the settings were changed a moment ago
-        await bridge.await_result(
+        await blocking.await_result(
             snapshots.commit(
                 repository,
                 lambda draft: snapshots.auto_snapshot(repository, draft, "delete"),

@@ -53,7 +53,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRangeError, BadRequestError, NotFoundError, PreconditionError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.snapshots.history import find_earlier_version
 from aeorsync.storage.snapshots.revisions import PastRevision
@@ -234,7 +234,7 @@ async def _read_with_recovery(node: Node, request: ReadRequest) -> Response:
         if request.is_head and request.follow and request.version is not None:
             await _require_content(node, request, request.version)
     except LostChunkError as error:
-        if request.version is None or not await bridge.run(
+        if request.version is None or not await blocking.run(
             _may_be_evicted, node, request.path, request.version
         ):
             raise
@@ -255,7 +255,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
         chunks = missing_chunks(node, version.content) if version.kind == Kind.FILE else []
         return chunks if chunks and _may_be_evicted(node, request.path, version_id) else []
 
-    sample = (await bridge.run(evicted_chunks))[:1]
+    sample = (await blocking.run(evicted_chunks))[:1]
     if sample and not await node.member.content_fetcher.fetch_chunks(sample):
         raise LostChunkError(f"version {version_id} lacks a chunk", sample)
 

@@ -41,7 +41,7 @@ from aeorsync.errors import (
     StaleError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
@@ -254,7 +254,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         body = await call.bytes(limits.MAX_FETCH_BODY, memory.reserve)
-        request, items = await bridge.run(_read_fetch_request, call, memory, body)
+        request, items = await blocking.run(_read_fetch_request, call, memory, body)
         call.memory.reserve(_SEND_BUFFER_BYTES + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(
@@ -262,7 +262,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     )
     planning = partial(_plan_items, node, call.caller, request, items)
     plan = await with_async_recovery(
-        node, partial(call.run_queued if is_long else bridge.run, planning)
+        node, partial(call.run_queued if is_long else blocking.run, planning)
     )
     reader = BlockingFileReader(node)
     pieces = (
@@ -309,7 +309,7 @@ def _plan_items(
         if not request.continue_on_error:
             _check_scan_size(view, caller, items)
         for item in items:
-            bridge.raise_if_cancelled()
+            blocking.raise_if_cancelled()
             try:
                 planned = _plan_item(view, node.tree, caller, item, scan_budget)
                 if planned.stop - planned.start > remaining:
@@ -331,7 +331,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
     """Reject a request up front if its file sizes show that it would scan too much."""
     scan_budget = _ScanBudget(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SCANNING_MODES):
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()
         visible = None
         with suppress(AeorError):  # planning reports the error
             visible = resolve.resolve_entry(
@@ -401,7 +401,7 @@ def _line_offsets(
     for piece in tree.read(version.content):
         data = bytes(piece)
         scan_budget.charge(path, len(data))
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()
         count = data.count(b"\n")
         if number < span.start <= number + count:
             start = offset + _offset_after_lines(data, span.start - number)

@@ -38,7 +38,7 @@ from aeorsync.errors import (
     StaleError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft
@@ -78,7 +78,7 @@ async def apply_merge_patch(call: Call) -> Json[FileReply]:
     depth = Query.from_call(call).integer("depth", _MIN_DEPTH, ALL_LEVELS)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         patch = await call.bytes(limits.MAX_PATCH, memory.reserve)
-        patch = await bridge.run(_to_utf8_json, patch, "the patch")
+        patch = await blocking.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
             for _ in range(_MAX_ATTEMPTS):
@@ -94,7 +94,7 @@ async def apply_merge_patch(call: Call) -> Json[FileReply]:
 async def _try_merge(
     call: Call, upload: UploadRequest, patch: bytes, depth: int
 ) -> Json[FileReply]:
-    old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
+    old = await blocking.run(_find_original, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         content = await _store_merged_document(call, upload, old, memory, patch, depth)
     operation = _write_operation(upload, old, content, call.caller.access)
@@ -123,7 +123,7 @@ async def _store_merged_document(
     return await (
         call.run_queued(work)
         if len(patch) + len(document or b"") > _MAX_UNQUEUED_BYTES
-        else bridge.run(work)
+        else blocking.run(work)
     )
 
 

@@ -44,7 +44,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, fold_case, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.private_folders import is_in_store

@@ -24,7 +24,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.search.finder import (
     Finder,
     FoundIn,

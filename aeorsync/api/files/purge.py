@@ -21,7 +21,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.purges import (
     Purge,
     changed_since,
@@ -164,8 +164,8 @@ async def purge(call: Call) -> Json[PurgedReply]:
     if path == paths.ROOT:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
-    found = await bridge.run(survey, repository, path, old_versions=request.old_versions)
-    earlier = await bridge.run(_unpurged_earlier_paths, call.node, path)
+    found = await blocking.run(survey, repository, path, old_versions=request.old_versions)
+    earlier = await blocking.run(_unpurged_earlier_paths, call.node, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
     if request.seen not in {None, mark_of(found.seen)}:
@@ -192,7 +192,7 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
     node = call.node
     members = await node.member.roster.present()
     filtered = (await node.member.guarantees.voters()).filtered
-    reply = await bridge.run(_purge_states, node, members | {node.member.node_id}, filtered)
+    reply = await blocking.run(_purge_states, node, members | {node.member.node_id}, filtered)
     return list_response(call, reply, lambda one: one.id)
 
 

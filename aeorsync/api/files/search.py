@@ -43,7 +43,7 @@ from aeorsync.core.auth import access as rules
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.search.search import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
@@ -121,7 +121,7 @@ async def search(call: Call) -> Json[SearchReply]:
     folder = paths.parse(query.text("in") or "/")
     permissions.require_folder_access(call, folder)
     if folder != paths.ROOT:
-        await bridge.run(_reject_private_folder, call.node, folder)
+        await blocking.run(_reject_private_folder, call.node, folder)
     search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,

@@ -35,7 +35,7 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft
@@ -87,7 +87,7 @@ async def get(call: Call) -> Json[LinkReply]:
     """Get a symlink without following it."""
     path = call.path
     permissions.require(call, path, Op.READ, _no_symlink_error(path).message)
-    entry = await bridge.run(_read_live_entry, call.node, path)
+    entry = await blocking.run(_read_live_entry, call.node, path)
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or version.kind != Kind.SYMLINK:
         raise _no_symlink_error(path)

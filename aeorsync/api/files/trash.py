@@ -49,7 +49,7 @@ from aeorsync.errors import (
     StaleError,
     UnavailableError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.operations import DeletedPath, list_deleted_together
 from aeorsync.storage.changes.permissions import require_create
@@ -92,7 +92,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     text = query.text("path")
     name = paths.fold_case(query.text("name") or "")
     access = call.caller.access
-    if text is None and await bridge.run(_exists, call.node, _PATH_WITH_SAME_URL, access):
+    if text is None and await blocking.run(_exists, call.node, _PATH_WITH_SAME_URL, access):
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:
@@ -119,7 +119,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
     path = paths.parse(request.path)
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
     if request.recursive:
-        last = await bridge.run(_last_deleted, call.node, path)
+        last = await blocking.run(_last_deleted, call.node, path)
         if last is None or last.kind == Kind.DIRECTORY:
             return await restore_folder(call, path)
     operation = await prepare_restore(call, path)
@@ -132,7 +132,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
 async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
     """Fetch the data of a deleted entry, and return the operation that restores it."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
-    last = await bridge.run(_last_deleted, call.node, path)
+    last = await blocking.run(_last_deleted, call.node, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
             await call.node.member.snapshot_trees.fetch_contents([last.content])
@@ -254,7 +254,7 @@ def _verify_restorable(node: Node, path: TreePath) -> Content | None:
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     """Restore the entry last deleted at a path, and everything that was deleted with it."""
     node, access = call.node, call.caller.access
-    found, exists = await bridge.run(_find_deleted, node, path, access)
+    found, exists = await blocking.run(_find_deleted, node, path, access)
     wanted = [one for one in found if access.may(one[0], Op.CREATE)]
     if not wanted:
         if exists:

@@ -50,7 +50,7 @@ from aeorsync.errors import (
     PreconditionError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_put
@@ -297,8 +297,8 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _write_operation(call, request, around, lambda: NO_CONTENT, "")
     try:
-        await bridge.run(call.node.repository.store.disk_space.require, size)
-        await bridge.run(call.node.tree.dry_run, operation, call.intent)
+        await blocking.run(call.node.repository.store.disk_space.require, size)
+        await blocking.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
         # If the request is a retry, the obstacle may be the file that it already stored.
         if call.idempotency is None or not await call.idempotency.may_have_run():
@@ -345,11 +345,11 @@ async def _store_streamed_body(
                 if feeding is not None:
                     await feeding
                     memory.release(holding)
-                feeding = asyncio.create_task(bridge.run(_feed, upload, pieces))
+                feeding = asyncio.create_task(blocking.run(_feed, upload, pieces))
                 pieces, size, held, holding = [], 0, 0, held
         if feeding is not None:
             await feeding
-        return await bridge.run(_finish, upload, pieces)
+        return await blocking.run(_finish, upload, pieces)
     finally:
         if feeding is not None:
             feeding.cancel()

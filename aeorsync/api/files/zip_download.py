@@ -56,7 +56,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, fold_case, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.public_links import is_withheld
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
@@ -222,9 +222,9 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     Symlinks that point outside it are omitted, and the others get the shortest relative target.
     Private folders are omitted too.
     """
-    chosen = await bridge.run(_distinct, texts)
+    chosen = await blocking.run(_distinct, texts)
     call.memory.reserve(_STREAM_COST)
-    members = await bridge.run(_plan, call, chosen, shared)
+    members = await blocking.run(_plan, call, chosen, shared)
     made = _zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": format_attachment(f"{_archive_name(chosen)}.zip"),
@@ -235,8 +235,8 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive, raising any error that `archive` would raise now."""
-    chosen = await bridge.run(_distinct, texts)
-    await bridge.run(_plan, call, chosen)
+    chosen = await blocking.run(_distinct, texts)
+    await blocking.run(_plan, call, chosen)
     return chosen
 
 

@@ -5,7 +5,7 @@ from aeorsync.api.state.data_disk import disk_status, disk_used_fraction, is_acc
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import HealthReply, ReadyReply
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 routes = Routes()
 
@@ -16,7 +16,7 @@ async def health(call: Call) -> Json[HealthReply]:
     """Get the node's health, based on its disk, exposed keys and cluster membership."""
     if call.node.member.rejection.reason is not None:
         return json_response(HealthReply("unhealthy", __version__))
-    status = disk_status(await bridge.run(disk_used_fraction, call.node.folder))
+    status = disk_status(await blocking.run(disk_used_fraction, call.node.folder))
     if status == "healthy" and any(key.is_valid for key in call.node.files.exposed_keys.found):
         status = "degraded"  # only root sees the details, in GET /sync/status
     return json_response(HealthReply(status, __version__))
@@ -33,7 +33,7 @@ async def ready(call: Call) -> Json[ReadyReply]:
     if reason := call.node.member.rejection.reason:
         raise UnavailableError(f"not ready: {reason}")
     folder = None if call.node.repository.store.is_shared else call.node.folder
-    if folder is not None and not await bridge.run(is_accessible, folder):
+    if folder is not None and not await blocking.run(is_accessible, folder):
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
     if call.node.repository.placement.has_lost:
         raise UnavailableError(f"not ready: {call.node.member.rebalancer.moves.recovery_message}")

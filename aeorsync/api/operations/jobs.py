@@ -19,7 +19,7 @@ from aeorsync.api.state.task_queue import TaskControl, TaskRunner
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.maintenance.collector import CollectionResult
@@ -102,7 +102,7 @@ async def collect(
         publish_event(node, "gc_started", {"dry_run": False})
     released = await node.member.holdings.release()
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
-    found = await bridge.run(run, progress=progress, check=check)
+    found = await blocking.run(run, progress=progress, check=check)
     if not dry_run:
         publish_event(node, "gc_completed", gc_summary(found, how, node.wall.monotonic() - began))
     return found
@@ -122,23 +122,23 @@ def gc_summary(found: CollectionResult, how: GcArgs, seconds: float) -> dict[str
 
 async def clean_up(node: Node) -> Cleaned:
     """Delete snapshots, login sessions and keys that have expired."""
-    now_ms = await bridge.run(node.repository.proven_time.now_ms)
-    pruned = await bridge.run(snapshots.prune_snapshots, node.repository, now_ms)
+    now_ms = await blocking.run(node.repository.proven_time.now_ms)
+    pruned = await blocking.run(snapshots.prune_snapshots, node.repository, now_ms)
     # Every node does this. Deleting the same record on several nodes is harmless.
-    sessions, keys = await bridge.await_result(await bridge.run(node.accounts.sweep, now_ms))
+    sessions, keys = await blocking.await_result(await blocking.run(node.accounts.sweep, now_ms))
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
 
 
 async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
-    found = await bridge.run(
+    found = await blocking.run(
         scrub, node.repository, control.report_progress, control.raise_if_cancelled
     )
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))
         await node.member.content_fetcher.fetch_chunks(lost)
-    missing = await bridge.run(node.repository.missing, lost)
+    missing = await blocking.run(node.repository.missing, lost)
     return {
         "chunks": found.chunks,
         "chunk_bytes": found.chunk_bytes,
@@ -160,7 +160,7 @@ async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str
 
 async def _snapshot(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
     repository = node.repository
-    made = await bridge.await_result(
+    made = await blocking.await_result(
         snapshots.commit(repository, partial(snapshots.scheduled_snapshot, repository))
     )
     return {"snapshot": None if made is None else made.name}
@@ -200,8 +200,8 @@ def runner(node: Node) -> TaskRunner:
 
 async def open_task_queue(node: Node) -> None:
     """Load the tasks and the schedule of a node, and start accepting tasks."""
-    book = await bridge.run(TaskStore, node.repository, node.wall.now_ms())
-    cron = await bridge.run(ScheduleStore, node.repository)
+    book = await blocking.run(TaskStore, node.repository, node.wall.now_ms())
+    cron = await blocking.run(ScheduleStore, node.repository)
 
     def tell(task: Task) -> None:
         words = {"pending": "created", "running": "started"}

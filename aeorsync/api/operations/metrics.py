@@ -17,7 +17,7 @@ from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.lag import SyncHealth, sync_health
 from aeorsync.cluster.peers.records import PeerState, is_id
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.sync_history import DIRECTIONS, MAX_LIMIT, STATUSES, CycleRow
 
 DEFAULT_LIMIT: Final = 100
@@ -65,17 +65,17 @@ async def show_metrics(call: Call) -> Response:
         node_id=node.member.node_id,
         now_ms=node.wall.now_ms(),
         peers=peers,
-        names=await bridge.run(node.member.names),
+        names=await blocking.run(node.member.names),
         waiting_clients=len(node.member.guarantees.writers.waiting),
-        progress=await bridge.run(_progress, node.member, peers),
+        progress=await blocking.run(_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),
         sync_health=_node_sync_health(node),
         queued_writes=node.repository.waiting,
         streams=node.bus.listener_count,
         moves=node.member.rebalancer.moves,
-        search=None if node.search is None else await bridge.run(node.search.state),
+        search=None if node.search is None else await blocking.run(node.search.state),
     )
-    text = await bridge.run(_render, node, facts)
+    text = await blocking.run(_render, node, facts)
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})
 
 
@@ -129,7 +129,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit must be a whole number from 1 to {MAX_LIMIT}")
     # One row more than the limit shows whether there are older ones.
-    rows = await bridge.run(
+    rows = await blocking.run(
         call.node.sync_stats.history.rows,
         peer=_optional_id(query, "peer"),
         direction=_optional_choice(query, "direction", DIRECTIONS),

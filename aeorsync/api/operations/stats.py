@@ -19,7 +19,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import TaskControl
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.cluster.peers.lag import sync_health
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.snapshots import snapshots
@@ -215,7 +215,7 @@ async def collect_stats(node: Node) -> StatsReply:
             ),
         )
 
-    return await bridge.run(read)
+    return await blocking.run(read)
 
 
 async def recent_stats(node: Node) -> StatsReply:

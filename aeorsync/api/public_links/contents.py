@@ -34,8 +34,8 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import AeorError, DeniedError, NotFoundError, TooLargeError
-from aeorsync.runtime import bridge
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime import blocking
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.records.public_links import is_withheld
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS, format_attachment
@@ -248,7 +248,7 @@ async def send_contents(visit: Visit) -> Response:
     is_preview = bool(query.all_values("preview"))
     if is_preview and visit.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
-    found = await bridge.run(_look_up, visit)
+    found = await blocking.run(_look_up, visit)
     name = paths.name(found.requested_path) or visit.link.title
     if found.kind == Kind.DIRECTORY:
         if is_head:
@@ -320,7 +320,7 @@ async def start_download(visit: Visit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
     if visit.link.hand_in:
         raise not_shared_error()
-    found = await bridge.run(_look_up, visit)
+    found = await blocking.run(_look_up, visit)
     if found.kind == Kind.DIRECTORY:
         # Check the archive now, while the page can show an error and no download is used up.
         await _download_archive(visit, found)

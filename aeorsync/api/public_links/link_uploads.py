@@ -52,7 +52,7 @@ from aeorsync.errors import (
     ReadOnlyError,
     TooLargeError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
@@ -104,8 +104,8 @@ async def upload_file(call: Call) -> Json[HandedIn]:
         )
     headers = call.headers()
     reject_unsupported_body(headers)
-    await bridge.run(_refuse_early, link_visit)
-    before = await bridge.run(call.node.accounts.public_links.use, link_visit.key.key_id)
+    await blocking.run(_refuse_early, link_visit)
+    before = await blocking.run(call.node.accounts.public_links.use, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_have_run():
         before = LinkUse()  # the recorded use already includes this file
     unfinished = call.node.limits.link_usage.unfinished_uploads

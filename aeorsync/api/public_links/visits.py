@@ -37,7 +37,7 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import SECRET_PATTERN, PublicLink
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, EndedError, NotFoundError, UnauthorizedError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.public_links import LinkUse
 
 HOME: Final = "/s/"
@@ -116,7 +116,7 @@ async def authenticate_visit(call: Call) -> Visit:
     """Authenticate a request to a link, or reject it as the module docstring describes."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
-    found = await bridge.run(_find, node, secret)
+    found = await blocking.run(_find, node, secret)
     if found is None:
         raise NotFoundError("there is no such link; perhaps its address was not copied whole")
     key, link, access, use = found
@@ -133,7 +133,7 @@ async def authenticate_visit(call: Call) -> Visit:
     if link.downloads is not None and use.downloads >= link.downloads and not visit.is_paid:
         raise EndedError("this link has had its last download; ask whoever sent it")
     visit = replace(visit, cookie=await _check_password(visit))
-    if await bridge.run(_is_suspended, node, key, link):
+    if await blocking.run(_is_suspended, node, key, link):
         raise NotFoundError("what was shared here is not there now; ask whoever sent the link")
     return visit
 
@@ -201,7 +201,7 @@ async def count_download(visit: Visit) -> None:
     node, key = visit.call.node, visit.key
     use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
     if visit.link.downloads is not None:
-        await bridge.await_result(note(key, use))
+        await blocking.await_result(note(key, use))
     elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), note):
         return
     publish_link_use(visit, "download", visit.path)

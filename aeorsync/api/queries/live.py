@@ -53,7 +53,7 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, CorruptError, OverloadedError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
@@ -102,7 +102,7 @@ async def _stream(
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows_rules=True)
         client = _Client(call.node, question, call.memory.owner)
-        for event in await bridge.run(client.begin, last):
+        for event in await blocking.run(client.begin, last):
             yield event
         # Each wakeup checks the key. Send nothing between the check and the read, because a client
         # can delay a send.
@@ -219,14 +219,14 @@ class _Client:
                     return self._ready()
                 self._transition = self._make_transition(self._at, step.head, step.changes)
             if self._transition is None:
-                return self._reset(await bridge.run(self._steps.present))
+                return self._reset(await blocking.run(self._steps.present))
             if not self._transition.trees:
                 return self._events(self._transition)
             return await self._node.limits.walks.run(
                 partial(self._read, self._transition), self._owner
             )
         except LostTreeError:
-            return self._reset(await bridge.run(self._steps.present))
+            return self._reset(await blocking.run(self._steps.present))
         except OverloadedError:
             await asyncio.sleep(_PAUSE_S)
             return ()
@@ -366,9 +366,9 @@ class SharedTreeDiffs:
         if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
             await asyncio.sleep(self._next_step_at - clock())
-            newest = self._newest = await bridge.run(self.present)
+            newest = self._newest = await blocking.run(self.present)
             self._next_step_at = clock() + PACE_S
-        return await bridge.run(self._compare, at, newest)
+        return await blocking.run(self._compare, at, newest)
 
     def _compare(self, at: Head, newest: Head) -> Step:
         with self.reading(at, newest):

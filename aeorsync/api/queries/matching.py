@@ -20,7 +20,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.tree.views import Child, below
 from aeorsync.wire.headers import NS_PER_MS
 

@@ -50,7 +50,7 @@ from aeorsync.api.web.sse import KEEPALIVE_HEADER
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 
@@ -92,7 +92,7 @@ async def query(call: Call) -> Json[Listing] | Response:
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENTS in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
-    folder = await bridge.run(_folder, call, request.path, is_known=last is not None)
+    folder = await blocking.run(_folder, call, request.path, is_known=last is not None)
     question = FileQuery.read(request, folder, call.caller.access)
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
@@ -105,7 +105,7 @@ async def query(call: Call) -> Json[Listing] | Response:
         return await walk_response(
             call, partial(_sorted_page, call.node, question, page, call.memory)
         )
-    return await bridge.run(_page_by_name, call.node, question, page, call.memory)
+    return await blocking.run(_page_by_name, call.node, question, page, call.memory)
 
 
 def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:

@@ -55,7 +55,7 @@ from aeorsync.core.auth.refresh_tokens import (
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, Claims
 from aeorsync.core.paths import SYSTEM
 from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.store.base import Change
 
 MAX_CACHED = 1024
@@ -184,7 +184,7 @@ class Authenticator:
         generation, session = self._cache.cookies.get(text, (-1, None))
         if generation != self._generation:
             generation = self._generation
-            session = await bridge.run(chains.get, token)
+            session = await blocking.run(chains.get, token)
             _add_to_cache(self._cache.cookies, text, (generation, session))
         if (
             session is None
@@ -232,7 +232,7 @@ class Authenticator:
         """Return the record of a currently valid key, and the corresponding caller."""
         known = self._cache.keys.get(name)
         if known is None or known.generation != self._generation:
-            known = await bridge.run(self._look_up_key, self._generation, find)
+            known = await blocking.run(self._look_up_key, self._generation, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
         if record is None or not record.is_usable(self.node.wall.now_ms()):
@@ -254,7 +254,7 @@ class Authenticator:
         generation, is_revoked = self._cache.login_sessions.get(session, (-1, False))
         if generation != self._generation:
             generation = self._generation
-            is_revoked = await bridge.run(self.node.accounts.chains.is_revoked, key_id, session)
+            is_revoked = await blocking.run(self.node.accounts.chains.is_revoked, key_id, session)
             _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
 

@@ -23,7 +23,7 @@ from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import ROOT, TreePath, from_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import DeniedError, NotFoundError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.tree.views import View
 
 _ANCESTOR_FLAGS = "rl"

@@ -22,7 +22,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import (
     Fork,
@@ -50,10 +50,10 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _requested_root(query)
     _check_revision_supported(endpoint.sees, query, root)
     if fork:
-        found = await bridge.run(find_fork, call.node, fork)
+        found = await blocking.run(find_fork, call.node, fork)
         return replace(call, node=node_in_fork(call.node, found))
     if snapshot or root:
-        trees = await bridge.run(
+        trees = await blocking.run(
             _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
         )
         past = PastRevision(call.node.repository, trees)

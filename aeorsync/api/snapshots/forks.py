@@ -18,7 +18,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Route
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
@@ -111,7 +111,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, ForksReply(found), lambda one: one.id)
 
 

@@ -23,7 +23,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.snapshots.history import HistoryStep, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
@@ -133,7 +133,7 @@ async def show_history(call: Call) -> Json[HistoryReply]:
     path = call.path
     permissions.require(call, path, Op.READ, _no_history_error(path).message)
     return json_response(
-        await bridge.run(_show, call, paging, permissions.feed_positions_for(call))
+        await blocking.run(_show, call, paging, permissions.feed_positions_for(call))
     )
 
 

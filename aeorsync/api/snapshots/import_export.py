@@ -44,7 +44,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.restore import RestoreResult
 from aeorsync.storage.store.disk_space import refused
@@ -156,10 +156,10 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
         borrow=BlockingFileReader(node).fetch_chunks,
     )
     if node.repository.placement.is_limited:
-        await bridge.run(_require_holders, node)
+        await blocking.run(_require_holders, node)
     # Generating the first pieces raises all client errors, and most other errors, before the
     # response starts.
-    first = await bridge.run(next_batch, made)
+    first = await blocking.run(next_batch, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
         stream_in_threads(_prepend(first, made)),
@@ -226,9 +226,9 @@ async def import_(call: Call) -> Json[ImportReply]:
             await _receive(call, path)
         except OSError as error:
             raise refused(error) from error
-        found = await bridge.run(_import, call.node, path, system=system)
+        found = await blocking.run(_import, call.node, path, system=system)
     finally:
-        await bridge.run(path.unlink, missing_ok=True)
+        await blocking.run(path.unlink, missing_ok=True)
     reply = ImportReply(
         status="success",
         backup_type="patch" if found.header.base else "export",
@@ -248,15 +248,15 @@ async def _receive(call: Call, path: Path) -> None:
     room = call.node.repository.store.disk_space
     call.memory.reserve(2 * _PIECE)
     length = call.request.headers.get("content-length", "")
-    await bridge.run(room.require, int(length) if length.isdecimal() else 0)
-    await bridge.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
+    await blocking.run(room.require, int(length) if length.isdecimal() else 0)
+    await blocking.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
     size, waiting = 0, bytearray()
 
     def write(data: bytes) -> None:
         room.take(len(data))
         file.write(data)
 
-    file = await bridge.run(path.open, "xb")
+    file = await blocking.run(path.open, "xb")
     try:
         async for piece in call.request.stream():
             size += len(piece)
@@ -264,13 +264,13 @@ async def _receive(call: Call, path: Path) -> None:
                 raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
             waiting += piece
             if len(waiting) >= _PIECE:
-                await bridge.run(write, bytes(waiting))
+                await blocking.run(write, bytes(waiting))
                 waiting.clear()
-        await bridge.run(write, bytes(waiting))
+        await blocking.run(write, bytes(waiting))
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off; nothing was changed") from error
     finally:
-        await bridge.run_shielded(file.close)  # flushes, which may fail on a full disk
+        await blocking.run_shielded(file.close)  # flushes, which may fail on a full disk
 
 
 def _import(node: Node, path: Path, *, system: bool) -> ImportResult:

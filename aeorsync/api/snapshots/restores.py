@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import find_past_version
@@ -135,7 +135,7 @@ async def restore_past_version(
     node, access = call.node, call.caller.access
     if not access.may(path, Op.READ):
         return None
-    version = await bridge.run(_find_version, call, path, version_id)
+    version = await blocking.run(_find_version, call, path, version_id)
     if version is None:
         return None
     if version.kind == Kind.FILE:

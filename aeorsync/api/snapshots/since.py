@@ -14,7 +14,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Version, decode_entry
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.snapshots.forks import ForkView
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.answers import Difference
@@ -50,7 +50,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """List the changes since a snapshot."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["id_or_name"]
-    return json_response(await bridge.run(_show, call.node, name, paging))
+    return json_response(await blocking.run(_show, call.node, name, paging))
 
 
 @routes.add(
@@ -63,7 +63,7 @@ async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """List the changes in a fork."""
     paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["name"]
-    return json_response(await bridge.run(_show_fork, call.node, name, paging))
+    return json_response(await blocking.run(_show_fork, call.node, name, paging))
 
 
 def _show(node: Node, name: str, paging: Paging) -> ChangesSinceReply:

@@ -45,7 +45,7 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
@@ -218,7 +218,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know_exists(ROOT):
-        found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
+        found = await blocking.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, SnapshotsReply(found), lambda one: one.id)
 
 
@@ -324,13 +324,13 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     if path == ROOT:
         raise BadRequestError("name a path, or restore everything by POST /versions/restore")
     if word != "version":
-        snapshot = await bridge.run(revision.find_snapshot, call.node, text)
+        snapshot = await blocking.run(revision.find_snapshot, call.node, text)
         return await _restore_from(call, path, snapshot.trees, from_snapshot=snapshot.name)
     if revision.VERSION_ID.match(text):
         return await _restore_version(call, path, text)
     if not revision.is_root_hash(text):
         raise BadRequestError("version must be the id of a version, or a hash")
-    trees = await bridge.run(revision.find_root, call.node, text)
+    trees = await blocking.run(revision.find_root, call.node, text)
     return await _restore_from(call, path, trees, from_version=text)
 
 
@@ -352,13 +352,13 @@ async def _restore_from(
     await require_contents(
         call.node, lambda: restore.contents_at(call.node.repository, path, trees)
     )
-    size = await bridge.run(_size, call.node, path, trees)
+    size = await blocking.run(_size, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _restore(call, restoring, size, **source)
 
 
 async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[RestoredPathReply]:
-    found = await bridge.run(snapshots.find_version, call.node.repository, path, version_id)
+    found = await blocking.run(snapshots.find_version, call.node.repository, path, version_id)
     if found is None or found[0].deleted:
         raise NotFoundError(f"{path} has no version {version_id} that could be brought back")
     version, snapshot = found
@@ -404,7 +404,7 @@ def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
 
 async def fetch_snapshot(node: Node, text: str) -> Snapshot:
     """Find a snapshot by id, name or root hash, and fetch all data that a restore needs."""
-    snapshot = await bridge.run(revision.find_snapshot, node, text)
+    snapshot = await blocking.run(revision.find_snapshot, node, text)
     root = snapshot.trees[0]
     await require_contents(node, lambda: restore.contents_of_tree(node.repository, root))
     return snapshot

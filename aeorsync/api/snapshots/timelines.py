@@ -18,7 +18,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
 from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.wire.timeline import Timeline, TimelineEntry
 

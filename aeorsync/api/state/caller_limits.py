@@ -29,7 +29,7 @@ from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.api.state.path_index import PathIndex
 from aeorsync.core.auth.access import Access
 from aeorsync.errors import OverloadedError, RateLimitedError, TooLargeError
-from aeorsync.runtime import bridge, passwords, randomness
+from aeorsync.runtime import blocking, passwords, randomness
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 
@@ -225,7 +225,7 @@ class WalkLimit:
     ) -> T:
         """Wait for a slot, then run a walk in a thread.
 
-        The walk must call `bridge.raise_if_cancelled` periodically. ``receive`` detects a
+        The walk must call `blocking.raise_if_cancelled` periodically. ``receive`` detects a
         disconnect, so the request body must already have been read.
 
         Raises:
@@ -248,7 +248,7 @@ class WalkLimit:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
         await self._acquire_slot(owner)
         try:
-            return await bridge.run(walk)
+            return await blocking.run(walk)
         finally:
             self._release_slot(owner)
 
@@ -373,7 +373,7 @@ class LinkPasswords:
         self._by_address.count_attempt(address, now)
         self._by_link.count_attempt(str(key_id), now)
         async with self._lock:
-            is_right = name in self._verified or await bridge.run(
+            is_right = name in self._verified or await blocking.run(
                 passwords.verify_password, password, stored
             )
         if is_right:

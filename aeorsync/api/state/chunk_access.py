@@ -22,7 +22,7 @@ from aeorsync.core.hashing import file_identity, symlink_identity
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Kind, Version, decode_entry
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.chunk_access import ReadableChunks, UploadedChunks, file_chunk_ids
 from aeorsync.storage.repository import Repository
@@ -62,7 +62,7 @@ class ChunkAccess:
         if access.is_unrestricted:
             return set(ids) - await self.system_only_chunks()
         async with self._lock_readable_chunks(access) as readable:
-            return await bridge.run(readable.find, ids)
+            return await blocking.run(readable.find, ids)
 
     async def filter_committable(
         self, owner: bytes, access: Access, ids: Collection[bytes]
@@ -71,7 +71,7 @@ class ChunkAccess:
         found = await self.filter_readable(access, ids)
         rest = [name for name in ids if name not in found]
         return (
-            found | await bridge.run(self._uploaded.filter_uploaded, owner, rest)
+            found | await blocking.run(self._uploaded.filter_uploaded, owner, rest)
             if rest
             else found
         )
@@ -86,23 +86,23 @@ class ChunkAccess:
         recorded = set(ids)
         if access.is_unrestricted:
             recorded &= await self.system_only_chunks()
-        return await bridge.run(self._uploaded.note, owner, recorded) if recorded else recorded
+        return await blocking.run(self._uploaded.note, owner, recorded) if recorded else recorded
 
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_unrestricted:
-            await bridge.run(self._cache_for(access).readable.tell, ids)
+            await blocking.run(self._cache_for(access).readable.tell, ids)
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
         async with self._lock_readable_chunks(access):
-            return await bridge.run(_find_file, self._repository, access, identity)
+            return await blocking.run(_find_file, self._repository, access, identity)
 
     async def system_only_chunks(self) -> frozenset[bytes]:
         """Return the chunks that only the system namespace holds; only peers may read them."""
         while self._hidden is None:
             generation = self._generation
-            found = await bridge.run(_system_chunks, self._repository)
+            found = await blocking.run(_system_chunks, self._repository)
             if generation == self._generation:
                 self._hidden = found
                 return found

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.dav_reads import PendingReads, Read, ReadBatch, save_batch
 from aeorsync.storage.repository import Repository
@@ -47,10 +47,10 @@ class DavReads:
         self.pending.discard(self._committed)
         batch = self.pending.batch()
         # The last space of a full disk is for deletions and garbage collection.
-        if not batch or not await bridge.run(self._repository.store.disk_space.spare):
+        if not batch or not await blocking.run(self._repository.store.disk_space.spare):
             return
         try:
-            await bridge.await_result(self._repository.commit(partial(save_batch, batch)))
+            await blocking.await_result(self._repository.commit(partial(save_batch, batch)))
         except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
                 _log.warning("could not store what WebDAV clients read", reason=error.message)

@@ -20,7 +20,7 @@ from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode, random_code_words
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 
 LIFETIME_S: Final = 15 * 60
 MAX_WRONG_ATTEMPTS: Final = 3
@@ -89,7 +89,7 @@ class Invitation:
             ours = KeyExchange(self.code, is_host=True, random=randomness.token_bytes)
             return ours.derive_secret(message), ours.message
 
-        secret, reply = await bridge.run(agree_on_secret)
+        secret, reply = await blocking.run(agree_on_secret)
         name = randomness.token_hex(16)
         self._secrets[name] = secret
         if len(self._secrets) > _MAX_EXCHANGES:

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 
 class LeaderTracker:
@@ -49,7 +49,7 @@ class LeaderTracker:
                 # again.
                 raise self._failure
             try:
-                await bridge.run(refresh)
+                await blocking.run(refresh)
             except UnavailableError as error:
                 self._failure = error
                 raise

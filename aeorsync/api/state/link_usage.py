@@ -14,7 +14,7 @@ from uuid import UUID
 from aeorsync.api.state.unfinished_uploads import UnfinishedUploads
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.public_links import LinkUse
 
@@ -72,7 +72,7 @@ class LinkUsageBuffer:
 
     async def _write(self, key: KeyRecord, use: LinkUse, write: UsageWriter) -> None:
         try:
-            await bridge.await_result(write(key, use))
+            await blocking.await_result(write(key, use))
         except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
                 _log.warning(

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
@@ -57,7 +57,7 @@ class TaskControl:
 
     def raise_if_cancelled(self) -> None:
         """End the task here if it was cancelled, or the node is stopping."""
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()
         if self._cancelled.is_set():
             raise TaskCancelledError
 
@@ -120,7 +120,7 @@ class TaskQueue:
         """Update the schedule. The change is durable on return."""
         schedule = self.schedule
         async with self._lock:
-            return await bridge.run(change, schedule)
+            return await blocking.run(change, schedule)
 
     def all(self) -> list[Task]:
         """Return all tasks, newest first."""
@@ -143,7 +143,7 @@ class TaskQueue:
         """
         store, wall = self._store_and_clock
         async with self._lock:
-            task = await bridge.run(store.add, task_type, args, wall.now_ms(), cron)
+            task = await blocking.run(store.add, task_type, args, wall.now_ms(), cron)
         self._on_change(task)
         self._wake.set()
         return task
@@ -199,7 +199,7 @@ class TaskQueue:
             if not task.is_open:
                 return task
             changed = msgspec.structs.replace(task, **changes)
-            await bridge.run(store.save, changed)
+            await blocking.run(store.save, changed)
         self._on_change(changed)
         return changed
 

@@ -31,7 +31,7 @@ from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
@@ -138,7 +138,7 @@ class Call:
         data = await self.bytes(limit)
         self.memory.reserve_for_json(data)
         if len(data) > _MAX_INLINE_JSON:
-            return await bridge.run(self.parse, data, shape)
+            return await blocking.run(self.parse, data, shape)
         return self.parse(data, shape)
 
     async def run_queued(self, work: Callable[[], T]) -> T:
@@ -191,8 +191,8 @@ class Call:
         """
         stored = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
         intent = msgspec.structs.replace(self.intent, stored_response=stored)
-        future = await bridge.run(begin, intent) if blocks else begin(intent)
-        return reply(await bridge.await_result(future))
+        future = await blocking.run(begin, intent) if blocks else begin(intent)
+        return reply(await blocking.await_result(future))
 
 
 _COMMON_HEADERS = frozenset(

@@ -27,7 +27,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY_HEADER, REQUEST_ID_HEADER, RETRY_HEADER
 
@@ -103,7 +103,7 @@ class IdempotentRequest:
         digest = self._hasher.digest(16)
         await self._node.pending_requests.enter(self._key.name)
         self._digest = digest
-        first, address = await bridge.run(find_stored_response, self._node, self._key), None
+        first, address = await blocking.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_retry:
             first, address = await query_peers_for_response(
                 self._node.member.dial_active_peers(), self._owner, self._id
@@ -123,7 +123,7 @@ class IdempotentRequest:
             return False
         return (
             self._is_retry
-            or await bridge.run(find_stored_response, self._node, self._key) is not None
+            or await blocking.run(find_stored_response, self._node, self._key) is not None
         )
 
     def finish(self) -> None:
@@ -152,13 +152,13 @@ class IdempotentRequest:
         If storing fails, the client still receives the response, because the operation is done.
         """
         if self._digest and not self._is_stored:
-            record = await bridge.run(self._encrypt_response, response)
+            record = await blocking.run(self._encrypt_response, response)
             to_store = StoredResponse(self._key.name, lambda _: record, self._is_record_valid)
             storing = self._node.repository.commit(
                 lambda _: None, Intent(stored_response=to_store)
             )
             with suppress(AeorError):
-                await bridge.await_result(storing)
+                await blocking.await_result(storing)
 
     def step_key(self, label: str) -> ResponseKey | None:
         """Return the storage key for a step's result, or None if there is no idempotency key."""

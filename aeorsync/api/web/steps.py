@@ -12,7 +12,7 @@ import msgspec
 
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, ResponseKey
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import StoredResponse
 
@@ -33,7 +33,7 @@ class IdempotentSteps(Generic[T]):
     async def load_results(self, labels: Iterable[str]) -> None:
         """Declare the step labels and load the results of steps that are already done."""
         if self._call.idempotency is not None:
-            await bridge.run(self._load_results, self._call.idempotency.step_key, labels)
+            await blocking.run(self._load_results, self._call.idempotency.step_key, labels)
 
     def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
         """Submit a step to the writer thread unless it is done, and return its result."""

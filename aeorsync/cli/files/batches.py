@@ -36,7 +36,7 @@ from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server, read_
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 
 PlanExecutor: TypeAlias = Callable[[PassContext, Plan], Awaitable[None]]
@@ -58,7 +58,7 @@ async def open_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator
     """
     private = as_private(client)
     try:
-        root = await bridge.run(
+        root = await blocking.run(
             SafeRoot, folder, tag, None, private.store.key if private else PLAIN
         )
     except RootGoneError as error:
@@ -66,7 +66,7 @@ async def open_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator
     try:
         yield root
     finally:
-        await bridge.run_shielded(root.close)
+        await blocking.run_shielded(root.close)
 
 
 class BatchTransfer:
@@ -112,7 +112,7 @@ class BatchTransfer:
                 raise CommandError(error.message, Exit.FAILED) from error
             finally:
                 await transfers.close()
-                await bridge.run(self._delete_partial_files, ledger)
+                await blocking.run(self._delete_partial_files, ledger)
         problems = {problem.path: problem.message for problem in stats.problems.values()}
         problems |= dict.fromkeys(
             left, "it keeps changing; try again when it is no longer being written"
@@ -126,7 +126,7 @@ class BatchTransfer:
     ) -> set[str]:
         """Execute the plan until only files that keep changing are left, and return those."""
         stats, transfers, retry_timer = work.stats, work.transfers, _RetryTimer(self._clock)
-        plan = await bridge.run(planner, None)
+        plan = await blocking.run(planner, None)
         self._progress.add_to_total(_planned_bytes(plan))
         arrived = frozenset[str]()
         tries: Counter[str] = Counter()
@@ -154,7 +154,7 @@ class BatchTransfer:
                 # Large files are transferred separately, and put in place when they are complete.
                 await transfers.wait_for_finished()
             arrived = transfers.pop_finished()
-            plan = await bridge.run(planner, left | arrived)
+            plan = await blocking.run(planner, left | arrived)
 
     def _delete_partial_files(self, ledger: Ledger) -> None:
         """Delete partly fetched files: without the ledger, no later run can continue them."""
@@ -216,7 +216,7 @@ async def list_remote_folder(client: BaseClient, scope: RemoteScope) -> dict[str
     async for page in diff_pages(_remote_backend(client, scope).diff, None, scope.globs):
         if page.begins:
             found.clear()
-        for path, state in (await bridge.run(read_page, page, scope)).items():
+        for path, state in (await blocking.run(read_page, page, scope)).items():
             if state is None:
                 found.pop(path, None)
             else:

@@ -37,7 +37,7 @@ from aeorsync.folder.download.pull import pull
 from aeorsync.folder.model.local import name, parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -63,7 +63,7 @@ def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) 
             start, stop = _resolve_byte_range(part, entry.size)
         async with client.open(path, start=start, stop=stop, **chosen) as download:
             async for piece in download:
-                await bridge.run(_write_and_flush, sys.stdout.buffer, piece)
+                await blocking.run(_write_and_flush, sys.stdout.buffer, piece)
 
     run_on_paths([where], work, PrivateCheck.PARENTS)
     sys.stdout.buffer.flush()
@@ -124,7 +124,7 @@ class _Downloader:
             if entry.is_folder:
                 await self._download_folder(client, one.path, to)
                 continue
-            await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
+            await blocking.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._progress.add_to_total(entry.size)
             files.append((one.path, partial(self._download_named_file, client, state, entry, to)))
         await run_jobs(files, self._report, raise_errors=is_one)
@@ -141,10 +141,12 @@ class _Downloader:
             self._skip_forged(scope, found)
         sources = then.sources if then else {}
         own = name(path)
-        if own and own not in found and await bridge.run((to / own).is_dir):
+        if own and own not in found and await blocking.run((to / own).is_dir):
             self._report.warn_of_same_name_folder(own, str(to))
-        async with open_root(to, await bridge.run(create_target_folder, to, path), client) as root:
-            target_folder = await bridge.run(
+        async with open_root(
+            to, await blocking.run(create_target_folder, to, path), client
+        ) as root:
+            target_folder = await blocking.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
             )
 
@@ -234,7 +236,7 @@ class _Downloader:
         self, client: BaseClient, state: ReadSource, entry: Entry, to: Path
     ) -> None:
         """Fetch one file that the user named."""
-        if await bridge.run(_has_same_content, to, entry):
+        if await blocking.run(_has_same_content, to, entry):
             self._report.skipped += 1
             self._progress.told(entry.path)(entry.size, entry.size)
             return

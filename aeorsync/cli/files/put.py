@@ -37,7 +37,7 @@ from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, NotFoundError, PreconditionError
 from aeorsync.folder.upload.push import push
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 __all__ = ["WriteOptions", "put"]
 
@@ -169,14 +169,14 @@ class _Uploader:
                 jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
         for folder, names in beside.items():
             await self._upload_contents(
-                client, await bridge.run(SourceFolder, folder, path, self._options, names)
+                client, await blocking.run(SourceFolder, folder, path, self._options, names)
             )
         await run_jobs(jobs, self._report, raise_errors=False)
 
     # Many files
 
     async def _upload_folder(self, client: BaseClient, source: Path, path: str) -> None:
-        contents = await bridge.run(SourceFolder, source, path, self._options)
+        contents = await blocking.run(SourceFolder, source, path, self._options)
         if not (contents.uploads or contents.problems or self._options.fork):
             await client.mkdir(path)
         beside = _destination_path(path, source)

@@ -35,7 +35,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
-from aeorsync.runtime import bridge, private_marker, randomness
+from aeorsync.runtime import blocking, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
 
 _OUT_OF_REACH: Final = (
@@ -78,7 +78,7 @@ def convert_folder(
             conversion = Conversion(client, root, shown.told(root))
             await conversion.copy_to_new_store(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
-            await bridge.run(_switch_local, record, local, where, cluster, key)
+            await blocking.run(_switch_local, record, local, where, cluster, key)
             await conversion.verify_and_purge(key, _make_purge_callbacks(where, purges))
             return conversion.file_count
 
@@ -186,12 +186,12 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
-        found = await bridge.run(_preview, where, where.path)
+        found = await blocking.run(_preview, where, where.path)
         return None if found is None else str(found["seen"])
 
     async def run(seen: str) -> bool:
         try:
-            purges.append(await bridge.run(purge.start_purge, where.node, where.path, seen))
+            purges.append(await blocking.run(purge.start_purge, where.node, where.path, seen))
         except CommandError as error:
             if not isinstance(error.__cause__, PreconditionError):
                 raise

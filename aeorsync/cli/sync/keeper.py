@@ -61,7 +61,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import FolderSync
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.resources import (
     limit_malloc_arenas,
     reduce_gc_frequency,
@@ -166,7 +166,7 @@ async def _run(keepers: "Sequence[FolderRunner]", sync_options: SyncOptions) -> 
     if stopped:
         if stopped[0] is signal.SIGINT:
             for keeper in keepers:
-                await bridge.run(keeper.interrupted)
+                await blocking.run(keeper.interrupted)
         # For a service manager, stopping a watching process is a success.
         is_service = sync_options.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
@@ -266,28 +266,32 @@ class FolderRunner:
             private = await self._open_private(client)
             root, ledger = self._folder.local, self._record.ledger
             if self._how.dry_run:
-                await bridge.run(self._refuse_overlaps)
+                await blocking.run(self._refuse_overlaps)
                 scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
-                root, ledger = await bridge.run(prepare_dry_run, root, ledger, Path(scratch))
+                root, ledger = await blocking.run(prepare_dry_run, root, ledger, Path(scratch))
             else:
                 self._prepare()
                 if private is not None:
-                    await bridge.run(self._mark_private)
+                    await blocking.run(self._mark_private)
                 # Before the first pass, which drops the records that a warning is based on.
                 for inner in self._inner_private:
-                    if await bridge.run(inner.is_dir):
-                        await bridge.run(self._mark, inner)
+                    if await blocking.run(inner.is_dir):
+                        await blocking.run(self._mark, inner)
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
-                await bridge.run(stack.enter_context, self._record.mark_running())
-                await bridge.run(self._refuse_overlaps)
-                await bridge.run(write_sync_marker, self._folder, self._record, self._status.note)
+                await blocking.run(stack.enter_context, self._record.mark_running())
+                await blocking.run(self._refuse_overlaps)
+                await blocking.run(
+                    write_sync_marker, self._folder, self._record, self._status.note
+                )
                 server = self._status.note.cluster or self._folder.remote.url
-                lock = await bridge.run(FolderLock, root, f"{server}\0{self._folder.remote.path}")
+                lock = await blocking.run(
+                    FolderLock, root, f"{server}\0{self._folder.remote.path}"
+                )
                 stack.callback(lock.release)
-                await bridge.run(self._places.remove_obsolete, self._record, self._status.note)
+                await blocking.run(self._places.remove_obsolete, self._record, self._status.note)
 
-            outputs = [] if self._watcher is None else await bridge.run(_own_output, root)
+            outputs = [] if self._watcher is None else await blocking.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
             self._status.set(options=StoredOptions.from_options(options))
@@ -316,7 +320,7 @@ class FolderRunner:
         folder, place = self._folder, self._record
         notes = [note for _, note in self._places.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
-        enclosing = await bridge.run(self._private_folders.find_enclosing, folder.local)
+        enclosing = await blocking.run(self._private_folders.find_enclosing, folder.local)
         is_plain = not (folder.private or was_private or enclosing or read_key(place.folder))
         if is_plain and (
             place.ledger.exists() or await find_root(client, folder.remote.path) is None
@@ -350,7 +354,7 @@ class FolderRunner:
                 await run_until_first_done(
                     sync.watch(self._report, watcher.retry), self._after_passes(watcher)
                 )
-            await bridge.run(self._status.start)
+            await blocking.run(self._status.start)
             outcome = await sync.run_once(self._report)
             return exit_code_for_outcome(outcome, sync.status())
 
@@ -360,7 +364,7 @@ class FolderRunner:
             self._pass_ended.clear()
             await watcher.pass_ended()
             # Another user may have begun to sync a folder around this one.
-            await bridge.run(self._refuse_others)
+            await blocking.run(self._refuse_others)
 
     def _refuse_overlaps(self) -> None:
         refuse_overlaps(self._places, self._folder, self._record, self._status.note)
@@ -419,13 +423,13 @@ class FolderRunner:
             return False
         question = f"{self._name}: {error.question}"
         with self._screen.paused():
-            return await bridge.run(ask_yes_no, question)
+            return await blocking.run(ask_yes_no, question)
 
     async def _stopped(self, reason: str, code: int) -> None:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
         if not self._how.dry_run:
             with suppress(OSError):
-                await bridge.run(self._record.create_directory)
+                await blocking.run(self._record.create_directory)
         await self._status.write()
 
 

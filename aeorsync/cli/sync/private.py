@@ -30,7 +30,7 @@ from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import ConflictError, OtherFolderError, StartupError
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key, write_key
 from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.redact import escape_unprintable
 
 _ASKING: Final = threading.Lock()
@@ -56,7 +56,7 @@ async def open_private(
 
     ``was_private`` says whether any record of this folder and path is that of a private one.
     """
-    kept = await bridge.run(read_key, place.folder)
+    kept = await blocking.run(read_key, place.folder)
     if kept is None:
         root = await find_root(client, folder.remote.path)
         if root is None and not folder.private:
@@ -69,7 +69,7 @@ async def open_private(
         key = await _key(client, screen, root, folder.remote.path, dry_run=dry_run)
         kept = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
         if not dry_run:
-            await bridge.run(store_key, place, kept)
+            await blocking.run(store_key, place, kept)
     key = FolderKey(kept.secret)
     return PrivateServer(client, kept.root, key, writer=kept.writer, part=folder.remote.path)
 
@@ -84,7 +84,7 @@ async def _key(
             return ask_passphrase(name, is_new=root is None)
 
     if root is not None:
-        return (await vault.unlock(client, root, await bridge.run(ask, root)))[0]
+        return (await vault.unlock(client, root, await blocking.run(ask, root)))[0]
     try:
         await vault.require_unused_path(client, path)
         if dry_run:
@@ -93,7 +93,7 @@ async def _key(
                 "is nothing"
             )
             raise StartupError(f"{text} to compare with yet", Exit.USAGE)
-        key, recovery = await vault.create_folder(client, path, await bridge.run(ask, path))
+        key, recovery = await vault.create_folder(client, path, await blocking.run(ask, path))
     except ConflictError as error:
         raise StartupError(error.message, Exit.USAGE) from error
     with screen.paused():

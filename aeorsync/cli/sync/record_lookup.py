@@ -15,7 +15,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.observe.changes import server_recognizes_ledger
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 
 async def look_up_cluster(
@@ -23,9 +23,9 @@ async def look_up_cluster(
 ) -> tuple[FolderRecord, str]:
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""
     url, path = folder.remote.url, folder.remote.path
-    known = await bridge.run(places.records_for, folder.local, path)
+    known = await blocking.run(places.records_for, folder.local, path)
     if not any(note.has_address(url) and place.ledger.exists() for place, note in known):
-        known = await bridge.run(_under_other_names, places, folder, known)
+        known = await blocking.run(_under_other_names, places, folder, known)
     latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
     # the server is asked whether the record is its own.

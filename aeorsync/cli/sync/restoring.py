@@ -58,7 +58,7 @@ from aeorsync.folder.model.events import (
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.session import FolderSync
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
 
 WAIT_S: Final = 60.0
@@ -194,7 +194,7 @@ class LocalFolder:
         async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
                 real = self.folder.local, self._record.ledger
-                _, ledger = await bridge.run(prepare_dry_run, *real, Path(scratch))
+                _, ledger = await blocking.run(prepare_dry_run, *real, Path(scratch))
                 try:
                     async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
@@ -204,7 +204,7 @@ class LocalFolder:
                     raise FolderUnusableError(f"{error.message}. {advice}") from error
                 except OtherFolderError as error:
                     raise FolderUnusableError(error.message) from error
-                await bridge.run(complete, ledger, outcome)
+                await blocking.run(complete, ledger, outcome)
 
         with make_console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
             run_with_client(self._node, dry_run)

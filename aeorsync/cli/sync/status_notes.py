@@ -27,7 +27,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 
 _EVERY_S: Final = 1.0
@@ -187,7 +187,7 @@ class StatusWriter:
 
     async def write(self) -> None:
         """Write the note now."""
-        await bridge.run(self._write)
+        await blocking.run(self._write)
 
     def _write(self) -> None:
         # Under a lock, so that an older note never replaces a newer one.

@@ -34,7 +34,7 @@ from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.registry import FolderRegistry, StoredOptions
 from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
@@ -86,17 +86,17 @@ class Watcher:
         """Before the folder is opened again, make sure that its cluster responds."""
         if self.retry.failure is not None or self._pair.has_lost_ledger:
             await self._pair.require_cluster(client)
-        await bridge.run(self._refuse_forgotten)
+        await blocking.run(self._refuse_forgotten)
 
     async def opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
-        await bridge.run(self._refuse_forgotten)
-        await bridge.run(self._take_over_note)
+        await blocking.run(self._refuse_forgotten)
+        await blocking.run(self._take_over_note)
         self.retry.record_opened()
 
     async def pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""
-        await bridge.run(self._pair.learn, self._status.record, self._status.note)
+        await blocking.run(self._pair.learn, self._status.record, self._status.note)
 
     # Attempts
 
@@ -112,23 +112,23 @@ class Watcher:
                 self._report(Noted("", error.message))
                 await asyncio.sleep(FIRST_PAUSE_S)
             except Exception as error:
-                if await bridge.run(self._is_forgotten):
+                if await blocking.run(self._is_forgotten):
                     continue
                 if is_permanent(error, self._status.record):
                     raise
                 seconds = self.retry.record_failure(error)
                 with suppress(OSError):  # the missing heartbeat shows that the note is not current
-                    await bridge.run(self._publish)
+                    await blocking.run(self._publish)
                 await self.retry.wait(seconds, self._until_user_acts)
             await self._sit_out_pause()
 
     async def _attempt(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
-        await bridge.run(self._refuse_forgotten)
-        await bridge.run(self._select_record)
-        if not await bridge.run(self._publish):
+        await blocking.run(self._refuse_forgotten)
+        await blocking.run(self._select_record)
+        if not await blocking.run(self._publish):
             raise BusyError("another aeorsync process is syncing this folder")
-        self._node = await bridge.run(self._current_node)
-        await bridge.run(self._pair.require_folder)
+        self._node = await blocking.run(self._current_node)
+        await blocking.run(self._pair.require_folder)
         await sync(self._node)
 
     def _select_record(self) -> None:
@@ -168,7 +168,7 @@ class Watcher:
         while True:
             await asyncio.sleep(heartbeat.INTERVAL_S)
             with suppress(OSError):
-                if await bridge.run(self._take_new_record):
+                if await blocking.run(self._take_new_record):
                     break
         self._start_anew()
 
@@ -191,10 +191,10 @@ class Watcher:
     # Waiting
 
     async def _until_user_acts(self) -> None:
-        before = await bridge.run(self._user_state)
+        before = await blocking.run(self._user_state)
         while not await self._is_paused():
             await asyncio.sleep(_POLL_S)
-            if await bridge.run(self._user_state) != before:
+            if await blocking.run(self._user_state) != before:
                 return
 
     def _user_state(self) -> tuple[TargetNode | None, int | None]:
@@ -206,7 +206,7 @@ class Watcher:
         return node, None if note is None else note.started_at
 
     async def _is_paused(self) -> bool:
-        is_paused = await bridge.run(pause.is_requested, self._status.record.folder)
+        is_paused = await blocking.run(pause.is_requested, self._status.record.folder)
         self._was_paused |= is_paused
         return is_paused
 
@@ -259,8 +259,8 @@ class Watcher:
         while True:
             await asyncio.sleep(heartbeat.INTERVAL_S)
             # This hangs with the folder's disk, and so stops the heartbeat.
-            await bridge.run(os.access, self._folder.local, os.R_OK)
-            await bridge.run(self._write_heartbeat)
+            await blocking.run(os.access, self._folder.local, os.R_OK)
+            await blocking.run(self._write_heartbeat)
 
     def _write_heartbeat(self) -> None:
         with self._heartbeat_lock:

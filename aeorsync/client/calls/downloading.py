@@ -26,7 +26,7 @@ from aeorsync.core.modes import restrict_mode
 from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.disk import durable
 from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.limits import MIB
@@ -132,10 +132,10 @@ class DownloadCalls(PointInTimeCalls):
         with ExitStack() as stack:
             # Enter the context in the worker thread, because a cancelled caller never receives the
             # result.
-            part = await bridge.run(
+            part = await blocking.run(
                 lambda: stack.enter_context(PartialDownload(Path(to), entry, overwrite=overwrite))
             )
-            start = await bridge.run(part.begin)
+            start = await blocking.run(part.begin)
             if start < entry.size:
                 source = self.open(
                     path,
@@ -149,7 +149,7 @@ class DownloadCalls(PointInTimeCalls):
                     if_match=entry.etag,
                 )
                 await _download_into(source, part, progress)
-            await bridge.run(part.finish)
+            await blocking.run(part.finish)
         if progress is not None:
             progress(entry.size, entry.size)
         return entry
@@ -185,12 +185,12 @@ async def _download_into(
                 size += len(piece)
                 if size >= _BLOCK_SIZE:
                     ready, buffered, size = buffered, [], 0
-                    await bridge.run(part.add, ready)
+                    await blocking.run(part.add, ready)
                     if progress is not None:
                         progress(part.size, download.entry.size)
         finally:
             # Keep what arrived before an interruption, so that it need not be sent again.
-            await bridge.run(part.add, buffered)
+            await blocking.run(part.add, buffered)
 
 
 class PartialDownload:

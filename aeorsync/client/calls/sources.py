@@ -30,7 +30,7 @@ from typing import Any, BinaryIO, Final, Protocol, TypeAlias
 
 from aeorsync.errors import StaleError
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.limits import MIB
 
 Source: TypeAlias = (
@@ -74,7 +74,7 @@ class LocalFile:
         pieces: list[bytes] = []
         # None is not end of file. A non-blocking file returns it when no data is available yet.
         while size > 0 and ((piece := self._file.read(size)) or piece is None):
-            bridge.raise_if_cancelled()
+            blocking.raise_if_cancelled()
             pieces.append(_require_bytes(piece, self._name))
             size -= len(piece)
             self._bytes_read += len(piece)
@@ -168,7 +168,7 @@ def _cancellable(file: _Readable) -> _Readable:
 
     def piece() -> bytes:
         while not poll.poll(_CANCEL_POLL_S * 1000):
-            bridge.raise_if_cancelled()
+            blocking.raise_if_cancelled()
         return read(_PIPE_BYTES)
 
     return _IteratorReader(iter(piece, b""))
@@ -249,7 +249,7 @@ def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: AN
             if future.done():
                 raise
             try:
-                bridge.raise_if_cancelled()
+                blocking.raise_if_cancelled()
             except asyncio.CancelledError:
                 future.cancel()
                 raise

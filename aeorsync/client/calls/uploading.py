@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from aeorsync.core.chunks.chunking import PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.compression import compress, decompress
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk, Codec
@@ -112,7 +112,7 @@ class ChunkUploader:
                 async with read_lock:
                     before = cutter.size
                     coming = 0 if self._total is None else self._total - before
-                    batch = await bridge.run(cutter.batch)
+                    batch = await blocking.run(cutter.batch)
                     size = cutter.size - before
                 if not batch:
                     return
@@ -126,7 +126,7 @@ class ChunkUploader:
         needed = await self._target.check(list(batch))
         missing = [(name, chunk) for name, chunk in batch.items() if name in needed]
         if is_plain:
-            chunks = await bridge.run(pack_all, missing)
+            chunks = await blocking.run(pack_all, missing)
         else:  # encrypted data does not compress
             chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in missing]
         # If the server already has some chunks, it may have more of the file, so the number of

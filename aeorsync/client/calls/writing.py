@@ -35,7 +35,7 @@ from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request, request_id_header
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
 from aeorsync.wire.framing import Chunk
@@ -166,9 +166,9 @@ class WriteCalls(SyncCalls):
         )
         with open_source(source) as local:
             options = options.completed(local.facts)
-            head = await bridge.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
+            head = await blocking.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
             if len(head) <= MAX_SINGLE_REQUEST_SIZE:
-                await bridge.run(local.check)
+                await blocking.run(local.check)
                 written = await self._put_small(path, head, options)
             elif fork is not None:
                 written = await self._put_streaming(path, local, head, options)
@@ -228,9 +228,9 @@ class WriteCalls(SyncCalls):
             piece = head
             while piece:
                 yield piece
-                piece = await bridge.run(local.read, READ_SIZE)
+                piece = await blocking.run(local.read, READ_SIZE)
             # Checked before the end is sent, so that a mix of two states is never stored.
-            await bridge.run(local.check)
+            await blocking.run(local.check)
 
         fields = options.fields()
         url = url_path("/files", path) + format_query({"fork": options.fork})
@@ -248,7 +248,7 @@ class WriteCalls(SyncCalls):
         upload = ChunkUploader(self, local.size, progress)
         batcher = ChunkBatcher(local.read, head)
         await upload.send(batcher)
-        await bridge.run(local.check)
+        await blocking.run(local.check)
         file = blobs.CommitFile(
             path=path,
             chunks=[name.hex() for name in batcher.names],
@@ -264,7 +264,7 @@ class WriteCalls(SyncCalls):
         try:
             reply = await self.commit(request, consistency=options.consistency)
         except BadRequestError as error:
-            if "missing" not in error.details or not await bridge.run(local.rewind):
+            if "missing" not in error.details or not await blocking.run(local.rewind):
                 raise
             # Behind a load balancer, some chunks may have gone to other nodes. Send all of them
             # with the commit, so that they reach one node.
@@ -282,11 +282,11 @@ class WriteCalls(SyncCalls):
 
 async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of a file from its beginning, in batches."""
-    await bridge.run(local.rewind)
+    await blocking.run(local.rewind)
     batcher = ChunkBatcher(local.read)
-    while batch := await bridge.run(batcher.batch):
-        yield await bridge.run(pack_all, list(batch.items()))
-    await bridge.run(local.check)
+    while batch := await blocking.run(batcher.batch):
+        yield await blocking.run(pack_all, list(batch.items()))
+    await blocking.run(local.check)
 
 
 add_released_names(__name__)

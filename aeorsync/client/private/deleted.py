@@ -16,7 +16,7 @@ from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import ForgedError, TooDeepError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
 
@@ -39,8 +39,8 @@ class PrivateTrashLookup:
 
     async def look_up(self, request: TrashRequest) -> TrashReply:
         """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
-        paths = await bridge.run(self._by_encrypted_path, request.paths)
-        wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
+        paths = await blocking.run(self._by_encrypted_path, request.paths)
+        wanted = await blocking.run(self._by_encrypted_path, list(request.versions))
         versions = {
             encrypted_path: request.versions[path] for encrypted_path, path in wanted.items()
         }
@@ -49,7 +49,7 @@ class PrivateTrashLookup:
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._deletion_records.refresh()
-        decrypted = await bridge.run(
+        decrypted = await blocking.run(
             lambda: [self._decrypt_item(paths[one.path], one) for one in items]
         )
         return TrashReply(decrypted, [wanted[one] for one in reply.restorable if one in wanted])

@@ -26,7 +26,7 @@ from aeorsync.core.hashing import hasher
 from aeorsync.core.private.keys import FolderKey, piece_size
 from aeorsync.errors import BadRequestError, ForgedError
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 
 PIECES_PER_FETCH: Final = 32
@@ -144,7 +144,7 @@ class PrivateDownload(Download):
         async with aclosing(prefetch(self._fetch_batches(index))) as batches:
             async for batch in batches:
                 parts = []
-                for part in await bridge.run(self._decrypt, batch):
+                for part in await blocking.run(self._decrypt, batch):
                     if offset + len(part) > at:
                         parts.append(part[max(0, at - offset) :])
                     index, offset = index + 1, offset + len(part)
@@ -176,7 +176,7 @@ class PrivateDownload(Download):
             if after <= before + 1 or at - starts[before] <= starts[after] - at:
                 return before
             wanted = range(max(before + 1, after - batch_size), after)
-            parts = await bridge.run(self._decrypt, await self._encrypted_pieces.fetch(wanted))
+            parts = await blocking.run(self._decrypt, await self._encrypted_pieces.fetch(wanted))
             for index, part in zip(reversed(wanted), reversed(parts), strict=True):
                 starts[index] = starts[index + 1] - len(part)
             batch_size = min(2 * batch_size, PIECES_PER_FETCH)

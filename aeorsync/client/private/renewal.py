@@ -45,7 +45,7 @@ from aeorsync.errors import (
     PassphraseError,
 )
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFolder, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
@@ -330,7 +330,7 @@ async def encrypt_and_upload(
 
     while True:
         data = await read(_READ_SIZE)
-        chunks = await bridge.run(encrypt_chunks, data)
+        chunks = await blocking.run(encrypt_chunks, data)
         await target.server.send_chunks(chunks)
         piece_ids += (chunk.id for chunk in chunks)
         count(len(data))

@@ -59,7 +59,7 @@ from aeorsync.errors import (
     TooDeepError,
 )
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.blobs import (
     CommitDelete,
@@ -293,7 +293,9 @@ class PrivateServer:
         headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [_link_as_empty_file(link) for link in links]
-        entries = await bridge.run(lambda: [self._decrypt_entry(file, headers) for file in files])
+        entries = await blocking.run(
+            lambda: [self._decrypt_entry(file, headers) for file in files]
+        )
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
@@ -479,7 +481,7 @@ class PrivateServer:
             self.deletion_records.refresh(), self._fill_missing_bases(request)
         )
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
-        new_versions = await bridge.run(
+        new_versions = await blocking.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
         )
         headers = [as_chunk(seals.encrypt_seal(self.key, one.seal)) for one in new_versions]

@@ -43,7 +43,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
@@ -132,7 +132,7 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         OtherFolderError: The node has no key files for that folder.
     """
     kdf, slots = await read_keys(calls, root)
-    return await bridge.run(open_with_passphrase, root, kdf, slots, passphrase)
+    return await blocking.run(open_with_passphrase, root, kdf, slots, passphrase)
 
 
 def open_with_passphrase(
@@ -282,7 +282,7 @@ async def _slot_file(
 ) -> dict[str, tuple[bytes, str]]:
     if not _is_utf8(passphrase):  # it would not work on other machines
         raise BadRequestError(NOT_UTF8_MESSAGE)
-    stretched = await bridge.run(kdf.derive_keys, passphrase)
+    stretched = await blocking.run(kdf.derive_keys, passphrase)
     slot = KeySlot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
     path = f"{store_path(root)}/{layout.KEYS_DIR}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}

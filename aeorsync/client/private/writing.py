@@ -25,7 +25,7 @@ from aeorsync.core.private.seals import strip_mark
 from aeorsync.core.versions import MAX_TARGET, clamp_mtime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.moved import add_released_names
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import (
     CommitDelete,
     CommitFile,
@@ -106,7 +106,7 @@ class PrivateWriteCalls(PrivateReadCalls):
             self._upload_target(path, options),
             ChunkBatcher(lambda _: b"", body, self.store.key),
         )
-        chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
+        chunks = await blocking.run(lambda: list(map(as_chunk, batcher.batch().values())))
         return await self._commit_upload(full_path, batcher, options, chunks)
 
     async def _put_streaming(
@@ -127,7 +127,7 @@ class PrivateWriteCalls(PrivateReadCalls):
             ChunkBatcher(local.read, head, self.store.key),
         )
         await ChunkUploader(self._server, local.size, progress).send(batcher)
-        await bridge.run(local.check)
+        await blocking.run(local.check)
         return await self._commit_upload(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:

@@ -24,7 +24,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.roles import Roles
@@ -138,7 +138,7 @@ class ConsistencyGuarantees:
         is_done = await may_be_done()
         least: Level = "eventual"
         if path is not None:
-            least = await bridge.run(self._level_at, to_key(path))
+            least = await blocking.run(self._level_at, to_key(path))
         elif is_about_files and (is_done or not stated):
             # The paths of a retried request are no longer known, so use the strictest level.
             least = reduce(strictest, stated, self.settings.level)
@@ -153,7 +153,7 @@ class ConsistencyGuarantees:
         """Return all consistency levels that folder policies set."""
         table = self._policies.latest
         if table is None:
-            table = await bridge.run(lambda: self._policies.table)
+            table = await blocking.run(lambda: self._policies.table)
         texts = (policy.consistency for policy in table.all.values())
         return [self._level_or_default(text) for text in texts if text is not None]
 
@@ -177,7 +177,7 @@ class ConsistencyGuarantees:
         """
         own, known = self._roster.node_id, await self._roster.members()
         if not self._roles.is_fresh:
-            await bridge.run(self._roles.all)
+            await blocking.run(self._roles.all)
         others = {node for node, member in known.items() if member.is_removed}
         others |= {node for node, role in self._roles.all().items() if role.replica_only}
         members = frozenset({own, *known, *self.positions.reported_members()} - others)

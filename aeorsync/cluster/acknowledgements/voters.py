@@ -27,7 +27,7 @@ from aeorsync.core.replication.consistency import Level, is_level_satisfied
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.write_permissions import Filters
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING
 from aeorsync.storage.records.placement import Placement
@@ -331,7 +331,7 @@ class OwnVote:
     async def is_voting(self) -> bool:
         """Return whether this node votes."""
         if self._votes is None:
-            stored = await bridge.run(JOINING.read, self._repository)
+            stored = await blocking.run(JOINING.read, self._repository)
             self._votes, self._has_crashed = stored is None, stored == CRASHED
         return self._votes and not self._repository.placement.has_lost
 
@@ -350,7 +350,7 @@ class OwnVote:
 
     async def begin_joining(self) -> None:
         """Record that this node is joining a cluster and does not vote yet; durable on return."""
-        await bridge.run(JOINING.write, self._repository, b"1")
+        await blocking.run(JOINING.write, self._repository, b"1")
         self._votes = self._has_crashed = False
         self._pulled_from.clear()
 
@@ -375,7 +375,7 @@ class OwnVote:
 
         A node in a star or chain topology never gets links to all other members.
         """
-        facts, linked = await bridge.run(self._roster.facts.all), self._linked()
+        facts, linked = await blocking.run(self._roster.facts.all), self._linked()
         meshed = {node for node, fact in facts.items() if fact.topology is Topology.MESH}
         present, own = await self._roster.present(), self._roster.node_id
         return {node for node in present - {own} if node in linked or {node, own} <= meshed}
@@ -398,6 +398,6 @@ class OwnVote:
             if self._has_crashed and not self._positions.voting_nodes() & known:
                 is_enough = is_enough or 2 * len(self._pulled_from & known) + 2 > len(known) + 1
             if is_enough and not self._votes:
-                await bridge.run(JOINING.remove, self._repository)
+                await blocking.run(JOINING.remove, self._repository)
                 self._votes = True
                 self._notify_peers()

@@ -29,7 +29,7 @@ from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionStat
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
@@ -158,7 +158,7 @@ class Link:
         """Change fields of the record; durable on return. On an error nothing is changed."""
         async with self._record_lock:
             record = msgspec.structs.replace(self.record, **changes)
-            await bridge.run(self._book.save, record)
+            await blocking.run(self._book.save, record)
             self.record = record
             self._ahead = None
             self.throttle.change(self._bandwidth_limit * 1000)
@@ -397,7 +397,7 @@ class FullPullTimer:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
                     await news.wait()
-            if awaited and await bridge.run(self._repository.store.disk_space.spare) >= awaited:
+            if awaited and await blocking.run(self._repository.store.disk_space.spare) >= awaited:
                 self._last_at, self._intervals = -self._interval_s(), 1
 
     def postpone(self) -> None:

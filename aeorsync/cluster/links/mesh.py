@@ -31,7 +31,7 @@ from aeorsync.cluster.peers.records import Remover
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
@@ -112,7 +112,7 @@ class Mesh:
         own, present = self._roster.facts.own, await self._roster.present()
         if own is None or own.topology is not Topology.EXPLICIT or not self._links.all:
             return
-        staying = present - await bridge.run(self._leaving)
+        staying = present - await blocking.run(self._leaving)
         linked = {link.record.node_id for link in self._links.all.values()}
         if None in linked or linked & staying:
             return
@@ -135,7 +135,7 @@ class Mesh:
         if own is None or me is None or me.is_removed:
             return IDLE_S
         await self._publish_topology(own, members)
-        facts = await bridge.run(self._roster.facts.all)
+        facts = await blocking.run(self._roster.facts.all)
         own = facts[self._context.node_id]
         part = (
             set() if own.topology is Topology.EXPLICIT else await self._roster.unfiltered_group()
@@ -175,7 +175,7 @@ class Mesh:
             linked=tuple(sorted(linked)), limited=tuple(sorted(limited)), topology=topology
         )
         if not self._roster.facts.is_told:
-            await bridge.run(self._roster.facts.tell)
+            await blocking.run(self._roster.facts.tell)
 
     def _is_in_first_sync(self) -> bool:
         """Whether this node's first complete sync is still pending and may finish soon."""
@@ -202,10 +202,10 @@ class Mesh:
 
     async def _allow_relinking(self, greeted: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""
-        parted = await bridge.run(self._roster.parted.all)
+        parted = await blocking.run(self._roster.parted.all)
         for node_id in greeted:
             if parted.get(node_id) is Remover.THERE:
-                await bridge.run(self._roster.parted.remove, node_id)
+                await blocking.run(self._roster.parted.remove, node_id)
 
     # Members without a link
 

@@ -46,7 +46,7 @@ from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_hos
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
@@ -99,7 +99,7 @@ class LinkRegistry:
         """Run the stored links, and from now on those that are added."""
         async with self._lock:
             self._supervisor = supervisor
-            for record in await bridge.run(self._book.links):
+            for record in await blocking.run(self._book.links):
                 if record.id not in self.all:
                     self._make(record)
             for link in self.all.values():
@@ -322,7 +322,7 @@ class LinkRegistry:
             added_at=self._context.wall.now_ms(),
         )
         record = msgspec.structs.replace(record, **changes)
-        await bridge.run(self._book.save, record)
+        await blocking.run(self._book.save, record)
         link = self._make(record)
         self._run(link)
         return link.peer_state()
@@ -344,7 +344,7 @@ class LinkRegistry:
 
     async def _remove(self, link: Link) -> None:
         await self._stop(link)
-        await bridge.run(self._book.remove, link.record)
+        await blocking.run(self._book.remove, link.record)
         await self._versionless.forget(link.record.id)
         del self.all[link.record.id]
         if link.record.node_id is not None:  # in case the link is added again
@@ -445,7 +445,7 @@ class PeerDiscovery:
         heard = self._heard.get(node_id)
         said = None
         if self._context.roster is not None:
-            said = (await bridge.run(self._context.roster.facts.all)).get(node_id)
+            said = (await blocking.run(self._context.roster.facts.all)).get(node_id)
         return [*([heard] if heard else []), *(said.addresses if said else ())]
 
     async def _ask(self, node_id: int, addresses: list[str]) -> str | None:

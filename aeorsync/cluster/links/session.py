@@ -50,7 +50,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.runtime.concurrency.task_group import task_group
@@ -103,7 +103,7 @@ _log = get_logger(__name__)
 
 async def keep_connected(link: Link, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
-    mark = await bridge.run(LinkStore(link.context.repository).cursor, link.record)
+    mark = await blocking.run(LinkStore(link.context.repository).cursor, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.note_attempt()
@@ -515,12 +515,12 @@ async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bo
 
     Nothing is done if a person forced the link, since the clocks may then disagree.
     """
-    if is_forced or not await bridge.run(is_ahead, repository, wall):
+    if is_forced or not await blocking.run(is_ahead, repository, wall):
         return
     for node, pause_s in ((repository.head.node, 0.0), (None, OTHERS_S)):
         await asyncio.sleep(pause_s)
         try:
-            count = await bridge.run(rewrite_future_versions, repository, wall, node)
+            count = await blocking.run(rewrite_future_versions, repository, wall, node)
         except AeorError as error:
             # This is tried again at the next connection to a peer.
             _log.warning("not written anew, though a clock had been ahead", reason=error.message)

@@ -64,7 +64,7 @@ from aeorsync.core.tree.diff import Difference, RemoteTreeWalk
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft
@@ -156,11 +156,11 @@ class Absence:
 
     async def begin(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
-        self._is_apart = bool(await bridge.run(APART.read, self._repository))
+        self._is_apart = bool(await blocking.run(APART.read, self._repository))
         if self._retention_s is not None or self._is_apart:
-            self._since = await bridge.run(self._last)
-            await bridge.run(self._note_start)
-            self._found = await bridge.run(_FOUND.read, self._repository)
+            self._since = await blocking.run(self._last)
+            await blocking.run(self._note_start)
+            self._found = await blocking.run(_FOUND.read, self._repository)
             self.may_sync = self._found is None and not self._is_apart
             await self.recheck_clock()
 
@@ -171,7 +171,7 @@ class Absence:
         if not self.may_sync:
             await self._end("the absence was caused by a wrong clock")
             return
-        others = await bridge.run(self._linked_members)
+        others = await blocking.run(self._linked_members)
         if not others:
             await self._record_running()
         elif self.may_sync:
@@ -262,9 +262,9 @@ class Absence:
         if self._found is not None:
             await self.record_peer_contact()
         found = self._found or {}
-        count = await bridge.run(self._delete, found, author) if deletes else 0
+        count = await blocking.run(self._delete, found, author) if deletes else 0
         if not deletes:
-            await bridge.run(self._keep, found)
+            await blocking.run(self._keep, found)
         await self._end("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
@@ -276,7 +276,7 @@ class Absence:
         self._found = files or None  # set now, so that no other peer's response ends the absence
         self.may_sync = self.may_sync and not files
         try:
-            await bridge.run(self._apply_findings, found, system, files)
+            await blocking.run(self._apply_findings, found, system, files)
         except BaseException:
             if files:
                 self._found = None  # the next connection checks again
@@ -298,7 +298,7 @@ class Absence:
 
     async def _end(self, why: str, **counts: int) -> None:
         self.may_sync, self._found, self._is_apart = True, None, False
-        await bridge.run(end_absence, self._repository)
+        await blocking.run(end_absence, self._repository)
         _log.info("back after a long time", why=why, **counts)
         await self._record_running()
 
@@ -306,14 +306,14 @@ class Absence:
         """Store that this node is running now."""
         self._since, self._since_s = self._wall.now_ms(), self._wall.monotonic()
         with suppress(AeorError):  # the disk is full; `run` retries later
-            await bridge.run(_LAST.write, self._repository, self._since)
+            await blocking.run(_LAST.write, self._repository, self._since)
 
     async def record_peer_contact(self) -> None:
         """Record that this node has contacted a peer, and so receives its deletions."""
         if self._no_contact_since is not None:
             self._no_contact_since = None
             with suppress(AeorError):  # the disk is full; at worst the check runs once more
-                await bridge.run(NO_CONTACT_SINCE.remove, self._repository)
+                await blocking.run(NO_CONTACT_SINCE.remove, self._repository)
 
     def _is_overdue(self) -> bool:
         """Return whether this node has had no peer contact for the retention time."""
@@ -580,9 +580,9 @@ async def _diff_tree_with_peer(
             for name, body in bodies.items():
                 take(view, descent.compare_node(name, body, ours))
 
-    await bridge.run(compare, {})
+    await blocking.run(compare, {})
     async for bodies in _nodes(remote, descent):
-        await bridge.run(compare, bodies)
+        await blocking.run(compare, bodies)
 
 
 async def _nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:

@@ -40,7 +40,7 @@ from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.remote.trust import TLS_EXIT_CODE, MemberTrust
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
@@ -285,7 +285,7 @@ async def require_consent(
     root key or token of the other cluster. ``ours`` creates tokens for this node's own cluster,
     and is None if that has no key yet.
     """
-    has = await bridge.run(contents_of_cluster, repository)
+    has = await blocking.run(contents_of_cluster, repository)
     if has.is_empty:
         return
     with as_startup_errors():

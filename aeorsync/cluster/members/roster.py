@@ -26,7 +26,7 @@ from aeorsync.errors import (
     TwinError,
 )
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.records.followed import FollowedRecords
@@ -96,7 +96,7 @@ class Roster:
         """Return all members by node id, including removed ones."""
         if self._known_age != self._age:
             age = self._age
-            self._known = await bridge.run(self._records.all)
+            self._known = await blocking.run(self._records.all)
             self._known_age = age
         return self._known
 
@@ -115,7 +115,7 @@ class Roster:
 
     async def unfiltered_group(self) -> set[int]:
         """Return this node and all nodes that no filter or one-way link separates from it."""
-        facts = await bridge.run(self.facts.all)
+        facts = await blocking.run(self.facts.all)
         return nodes_in_same_part(
             self.node_id,
             {node_id: fact.linked for node_id, fact in facts.items()},
@@ -129,9 +129,9 @@ class Roster:
         known filter. No filters are known for a node before its first link, or for a node of the
         first release.
         """
-        facts = await bridge.run(self.facts.all)
+        facts = await blocking.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
-        parted = await bridge.run(self.parted.all)
+        parted = await blocking.run(self.parted.all)
         beyond = known - await self.unfiltered_group()
         return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
 
@@ -154,15 +154,15 @@ class Roster:
             await self.refuse_removed(node)
         known = await self.members()
         if not known.keys() >= {*pair}:
-            await bridge.run(self._records.write, pair)
+            await blocking.run(self._records.write, pair)
             self._known_age = 0  # members of a cluster that this node had left may count again
         if not self.facts.is_told:
-            await bridge.run(self.facts.tell)
+            await blocking.run(self.facts.tell)
 
     async def restore_left(self, linked: Collection[int]) -> None:
         """Restore the members of a former cluster if this node is linked to one of them."""
         with suppress(AeorError):  # on a full disk, the next call tries again
-            await bridge.run(self._records.restore_if_met, linked)
+            await blocking.run(self._records.restore_if_met, linked)
 
     async def is_removed(self, node_id: int) -> bool:
         """Return whether a node was removed from the cluster."""
@@ -187,7 +187,7 @@ class Roster:
         if node_id not in known:
             raise NotFoundError(f"node {node_id} is not a member of this cluster")
         if not known[node_id].is_removed:
-            await bridge.run(self._records.remove, node_id, by)
+            await blocking.run(self._records.remove, node_id, by)
         return (await self.members())[node_id]
 
     def _count(self, _: list[Change]) -> None:
@@ -301,14 +301,14 @@ class RejectionState:
 
     async def begin(self) -> None:
         """Read whether this node was removed."""
-        self._is_removed = await bridge.run(self._was_removed)
+        self._is_removed = await blocking.run(self._was_removed)
 
     async def renew(self) -> None:
         """Load a removal that another process recorded in this node's shared store."""
         now = asyncio.get_running_loop().time()
         if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:
             self._renew_at = now + RENEW_S
-            self._is_removed = bool(await bridge.run(REMOVED.read, self._repository))
+            self._is_removed = bool(await blocking.run(REMOVED.read, self._repository))
 
     async def record_error(self, peer: int, error: AeorError) -> None:
         """Record the error that ended a connection; a removal is durable on return."""
@@ -320,12 +320,12 @@ class RejectionState:
             _log.error("takes no more changes", reason=_REASONS[kind], said_by=peer)
         until = error.details.get("revoked_until")
         if isinstance(until, int):
-            await bridge.run(self._note_revoked, until)
+            await blocking.run(self._note_revoked, until)
         if kind is not RemovedError:
             self._reasons_by_peer[peer] = _REASONS[kind]
         elif not self._is_removed:
             self._is_removed = True
-            await bridge.run(partial(REMOVED.write, self._repository, value=True))
+            await blocking.run(partial(REMOVED.write, self._repository, value=True))
 
     def accept(self, peer: int) -> None:
         """Record that a peer accepts this node."""

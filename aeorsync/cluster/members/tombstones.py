@@ -37,7 +37,7 @@ from aeorsync.core.replication.knowledge import (
 )
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import ACKS, Members
@@ -139,7 +139,7 @@ class TombstoneCollector:
                     await contradicted.wait()
             contradicted.clear()
             try:
-                report = await bridge.run(self.collect)
+                report = await blocking.run(self.collect)
             except AeorError as error:
                 _log.warning("graves not tended", reason=error.message)
                 continue

@@ -8,7 +8,7 @@ import asyncio
 from typing import Final
 
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.purging import PurgeWorker
@@ -36,7 +36,7 @@ async def thin_regularly(repository: Repository) -> None:
         await asyncio.sleep(pause_s)
         began = loop.time()
         try:
-            removed = await bridge.run(thin, repository)
+            removed = await blocking.run(thin, repository)
         except AeorError as error:
             _log.warning("versions not thinned out", reason=error.message)
         else:
@@ -55,7 +55,7 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
         if (head.root, head.graves) != done:
             began, done = loop.time(), None
             try:
-                if await bridge.run(purging.process_purges):
+                if await blocking.run(purging.process_purges):
                     done = head.root, head.graves
             except AeorError as error:
                 _log.warning("a purge has to wait", reason=error.message)

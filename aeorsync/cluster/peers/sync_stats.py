@@ -20,7 +20,7 @@ from aeorsync.cluster.peers.records import CycleProgress, LinkRecord
 from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.records.sync_history import (
@@ -292,14 +292,14 @@ class SyncStats:
             rows.append(self.history.begin(peer, link.address, direction, began_ms))
 
         async def end(report: CycleCounts) -> None:
-            await bridge.await_result(begun or bridge.submit(begin))
+            await blocking.await_result(begun or blocking.submit(begin))
             await self._note_report(link, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
                 tell(CycleTold(direction, took_ms, *counts, report.problem_summary))
 
-        begun = None if is_enquiry else bridge.submit(begin)
+        begun = None if is_enquiry else blocking.submit(begin)
         run = self._running[peer, direction] = began_ms, progress or Progress()
         try:
             report = await run[1].run(cycle)
@@ -308,7 +308,7 @@ class SyncStats:
             raise
         except BaseException as error:
             if begun is not None:
-                await bridge.await_result(begun)
+                await blocking.await_result(begun)
             await self._note_failure(link, direction, rows, error)
             raise
         finally:
@@ -376,7 +376,7 @@ class SyncStats:
     async def _end(
         self, row: int, status: Status, report: CycleCounts | None = None, *, error: str | None
     ) -> None:
-        await bridge.run(
+        await blocking.run(
             self.history.end,
             row,
             now_ms=self._wall.now_ms(),

@@ -21,7 +21,7 @@ from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content
 from aeorsync.errors import DeniedError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import STREAM_TIMEOUT_S
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HeldFile, HoldingRequest
@@ -58,15 +58,15 @@ class HistoryHandover:
         retry.
         """
         self.forget()
-        await bridge.run(thin, self._repository)  # the others may have done so already
+        await blocking.run(thin, self._repository)  # the others may have done so already
         steps, left = past_files(self._repository), set[bytes]()
         try:
-            while (files := await bridge.run(next, steps, None)) is not None:
+            while (files := await blocking.run(next, steps, None)) is not None:
                 for node in nodes:
                     files = await self._hand_over(node, files)
                 left.update(one.mark for one in files)
         finally:
-            await bridge.run(steps.close)
+            await blocking.run(steps.close)
         self.receivers, self.left = frozenset(nodes), len(left)
 
     async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
@@ -113,7 +113,7 @@ async def fetch_past(
     repository: Repository, source: ContentFetcher, files: Sequence[HeldFile]
 ) -> FetchPastReply:
     """Fetch the requested versions that this node lists, for a node that is leaving."""
-    contents = await bridge.run(_listed_contents, repository, files)
+    contents = await blocking.run(_listed_contents, repository, files)
     left, problem = await source.fetch_files(contents, is_own=True)
     if left and problem is None:
         problem = "no node that it can reach has them"

@@ -38,7 +38,7 @@ from aeorsync.core.tree.nodes import EMPTY_NODE, Node
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import STREAM_TIMEOUT_S
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.replaced_versions import past_versions
@@ -99,11 +99,11 @@ class Holdings:
     async def release(self) -> ReleasedFiles:
         """Return the files that this node may drop."""
         self.has_surplus = False
-        if not await bridge.run(self._may_release):
+        if not await blocking.run(self._may_release):
             return NOTHING
-        digest = await bridge.run(lambda: self._placement.digest)
-        spare = await bridge.run(self._spare)
-        released = await bridge.run(self._begin, spare, digest)
+        digest = await blocking.run(lambda: self._placement.digest)
+        spare = await blocking.run(self._spare)
+        released = await blocking.run(self._begin, spare, digest)
         if not released:
             return released
         confirmed = await self.confirmed(spare)
@@ -152,7 +152,7 @@ class Holdings:
 
     async def confirmed(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
-        holders = await bridge.run(self._holders, spare)
+        holders = await blocking.run(self._holders, spare)
         self.lost = {one for one in spare if one.is_past and one not in holders}
         asked: defaultdict[int, list[SurplusFile]] = defaultdict(list)
         for one, nodes in holders.items():
@@ -226,7 +226,7 @@ class Holdings:
 
     async def confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
         """Return which of those files this node keeps, and promise to keep them."""
-        return await bridge.run(self._confirm, files)
+        return await blocking.run(self._confirm, files)
 
     def _confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
         wanted = [(to_key(parse(one.path)), parse_hash(one.content_hash)) for one in files]

@@ -35,7 +35,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
 from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, QuorumError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE
@@ -137,7 +137,7 @@ class Departure:
         Calling this again retries the deleted files and old versions that no other node accepted.
         Raises ConflictError, and changes nothing, if too few other nodes remain.
         """
-        if await bridge.run(self._is_leaving):
+        if await blocking.run(self._is_leaving):
             if self._now.deleted and not self._now.removed:
                 self._now, self._must_retry = LeavingState(leaving=True), True
                 self._moved.set()
@@ -147,12 +147,12 @@ class Departure:
                 "no other node that takes all files can be reached, so this one cannot leave;"
                 " nothing was changed"
             )
-        await bridge.run(self._require_enough)
+        await blocking.run(self._require_enough)
         await self._set_leaving(by, leaving=True)
 
     async def stay(self, by: Intent = NODE_INTENT) -> None:
         """Cancel the departure; durable on return."""
-        if await bridge.run(self._is_leaving):
+        if await blocking.run(self._is_leaving):
             await self._set_leaving(by, leaving=None)
 
     async def request_removal(self) -> bytes:
@@ -176,7 +176,7 @@ class Departure:
         return response
 
     async def _set_leaving(self, by: Intent, *, leaving: bool | None) -> None:
-        await bridge.await_result(
+        await blocking.await_result(
             self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
         )
         self._now, self._must_retry = LeavingState(leaving=bool(leaving)), True
@@ -204,7 +204,7 @@ class Departure:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._moved.wait(), POLL_S if self._now.leaving else None)
             self._moved.clear()
-            if not await bridge.run(self._is_leaving):
+            if not await blocking.run(self._is_leaving):
                 self._now, confirmed = NOT_LEAVING, None
                 self._files.forget("")
             elif not self._now.removed:
@@ -217,7 +217,7 @@ class Departure:
         """
         if self._must_retry:
             self._must_retry, confirmed = False, None
-        digest = await bridge.run(lambda: self._placement.digest)
+        digest = await blocking.run(lambda: self._placement.digest)
         try:
             if digest != confirmed:
                 self._now = LeavingState(leaving=True)
@@ -228,7 +228,7 @@ class Departure:
             keepers = await self._full_replicas()
             is_proven = True
             if keepers and (len(keepers) == 1 or digest):
-                past = await bridge.run(self._snapshot_roots)
+                past = await blocking.run(self._snapshot_roots)
                 is_proven = await self._proof.verify(keepers[0], past)
             if keepers and is_proven:
                 await self._hand_over_history(keepers)
@@ -248,7 +248,7 @@ class Departure:
 
     async def _check_new_trees(self) -> None:
         """Check whether new snapshots are complete, so that `_snapshot_roots` includes them."""
-        roots = {*await bridge.run(kept_roots, self._repository)}
+        roots = {*await blocking.run(kept_roots, self._repository)}
         if not roots.issubset(self._checked_roots):
             await self._trees.fetch_incomplete_trees()
             self._checked_roots = roots
@@ -290,7 +290,7 @@ class Departure:
     async def _full_replicas(self) -> list[int]:
         """Return up to two other nodes that have all fully replicated data."""
         head, others = self._repository.head, await self._others()
-        past = await bridge.run(self._snapshot_roots)
+        past = await blocking.run(self._snapshot_roots)
         taken = Nodes()
         if self._is_writer:
             taken = await self._acknowledged_by(head.seq)
@@ -373,13 +373,13 @@ class Handover:
             return True
         steps, is_whole = survey(self._repository), True
         try:
-            while (found := await bridge.run(next, steps, None)) is not None:
+            while (found := await blocking.run(next, steps, None)) is not None:
                 self._add(found.spare)
                 is_whole = await self._request_confirmations(MAX_LEFT) and is_whole
                 if len(self._left) > MAX_LEFT:
                     return False
         finally:
-            await bridge.run(steps.close)
+            await blocking.run(steps.close)
         return await self._request_confirmations(0, PASS_S) and is_whole
 
     async def _request_confirmations(self, max_left: int, seconds: float = inf) -> bool:
@@ -389,7 +389,9 @@ class Handover:
         """
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
-        while len(self._left) > max_left and now() < until and await bridge.run(self._is_current):
+        while (
+            len(self._left) > max_left and now() < until and await blocking.run(self._is_current)
+        ):
             is_whole = await self._confirm_batch() and is_whole
         return is_whole and len(self._left) <= max_left
 
@@ -420,7 +422,7 @@ class Handover:
         self._confirmed.update(one.mark for one in confirmed)
         self._count(done, -1)
         self.deleted += len(done - confirmed)
-        self.problem = None if done else await bridge.run(self._unconfirmed_reason, later[0])
+        self.problem = None if done else await blocking.run(self._unconfirmed_reason, later[0])
         if not done:
             await asyncio.sleep(RETRY_S)
         return not later
@@ -474,7 +476,7 @@ class RemoteVerification:
             self._node, self._verified = node, set()
         steps = all_files(self._repository, map(bytes.fromhex, past))
         try:
-            while (found := await bridge.run(next, steps, None)) is not None:
+            while (found := await blocking.run(next, steps, None)) is not None:
                 files = [one for one in found if one.mark not in self._verified]
                 kept = await self._holdings.kept_by(node, files)
                 self._verified.update(one.mark for one in kept)
@@ -486,7 +488,7 @@ class RemoteVerification:
                     f"node {node} is verifying its files first: {len(self._verified)} are intact"
                 )
         finally:
-            await bridge.run(steps.close)
+            await blocking.run(steps.close)
         if len(self._verified) > _MAX_READ:
             self._verified.clear()  # they are read again if anything changes
         self._done, self.problem = asked, None

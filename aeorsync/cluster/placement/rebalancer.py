@@ -25,7 +25,7 @@ from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.core.versions import Content
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
@@ -129,10 +129,10 @@ class Rebalancer:
     async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._update_failed_nodes()
-        if self._is_unchanged() and await bridge.run(self._lacks_still):
+        if self._is_unchanged() and await blocking.run(self._lacks_still):
             return False  # another comparison would have the same result
         failed = self._placement.failed
-        (digest, before), owes = await bridge.run(self._read_placement_state)
+        (digest, before), owes = await blocking.run(self._read_placement_state)
         is_whole = digest == before
         if self._reported_digest not in {None, digest}:
             self._moves = msgspec.structs.replace(self._moves, is_complete=is_whole)
@@ -141,7 +141,7 @@ class Rebalancer:
         if not is_whole or owes:
             if not await self._fetch_assigned_content():
                 return False
-            await bridge.run(self._placement.record_complete, digest, before)
+            await blocking.run(self._placement.record_complete, digest, before)
             if not is_whole:
                 self.on_change(digest, self._moves)
         await self._past.fetch_missing(digest)
@@ -176,12 +176,12 @@ class Rebalancer:
 
     async def _fetch_assigned_content(self) -> bool:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
-        owed = await bridge.run(lambda: self._placement.owed)
+        owed = await blocking.run(lambda: self._placement.owed)
         if owed is not None:
             # Owed content is recorded before the commit that causes it becomes visible.
-            await bridge.await_result(self._repository.commit(lambda _: None))
+            await blocking.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
-        found = await bridge.run(self._scan)
+        found = await blocking.run(self._scan)
         self._last = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.spare)
@@ -197,10 +197,10 @@ class Rebalancer:
             problem=None,
         )
         if not found.lacking:
-            await bridge.run(self._repository.flush)  # before recording that nothing is missing
+            await blocking.run(self._repository.flush)  # before recording that nothing is missing
             if owed is not None:
                 paid = self._repository.commit(lambda _: self._placement.pay(owed))
-                await bridge.await_result(paid)
+                await blocking.await_result(paid)
             return True
         _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)
         if not self._has_peers:
@@ -276,15 +276,15 @@ class HistoryFetcher:
         graves = self._repository.head.graves
         if (digest, graves) == (self._digest, self._graves):
             return
-        lacking = await bridge.run(self._find_missing_contents)
+        lacking = await blocking.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
         for group in group_by_size(lacking):
-            if await bridge.run(self._is_overtaken, digest):
+            if await blocking.run(self._is_overtaken, digest):
                 return
             missing, problem = await self._source.fetch_files(group, is_own=True)
             left -= len(group) - len(missing)
             is_broken |= problem is not None
-        await bridge.run(self._repository.flush)
+        await blocking.run(self._repository.flush)
         if lacking:
             _log.info(
                 "old versions fetched that belong here", files=len(lacking) - left, left=left
@@ -295,7 +295,7 @@ class HistoryFetcher:
             self._tried = digest  # retry once: a peer may have been offline briefly
             return
         if digest != self._digest:
-            await bridge.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
+            await blocking.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
         self._digest, self._graves = digest, None if left else graves
         self._again_at = now() + PAST_PAUSE_S
 

@@ -35,7 +35,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.wire.brief import StateDigest, state_digest
@@ -206,17 +206,17 @@ async def _pages_with_content(
     wanted = context.link.filter
     async with aclosing(pages):
         async for page in pages:
-            plan, inline = await bridge.run(_plan_page, context.repository, page, wanted)
+            plan, inline = await blocking.run(_plan_page, context.repository, page, wanted)
             yield page, plan, await fetch(context, plan, inline)
 
 
 async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
     """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
     if end.cursor != cursor:
-        await bridge.run(save_cursor, context, end.cursor)
+        await blocking.run(save_cursor, context, end.cursor)
     if end.knowledge is not None and not (context.link.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
-        await bridge.run(context.repository.add_knowledge, dict(end.knowledge))
+        await blocking.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
         context.state.known = state_digest(end.root_hash, end.knowledge)
 
@@ -269,7 +269,7 @@ async def fetch(
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
-    complete = await bridge.run(without_failed, repository, plan, fetched.failed)
+    complete = await blocking.run(without_failed, repository, plan, fetched.failed)
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
@@ -278,12 +278,12 @@ async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     if not news:
         return MergeCounts(changed=0, conflicts=0)
     items = [(item.key, item.entry) for item in news]
-    applied = await bridge.await_result(context.repository.apply(items, context.link.peer_id))
+    applied = await blocking.await_result(context.repository.apply(items, context.link.peer_id))
     # The same commit may have brought a policy by which files that were left out belong here.
     placement = context.repository.placement
     left_out = [item.key for item in news if item.elsewhere]
-    if left_out and await bridge.run(lambda: [*filter(placement.keeps, left_out)]):
-        await bridge.await_result(
+    if left_out and await blocking.run(lambda: [*filter(placement.keeps, left_out)]):
+        await blocking.await_result(
             context.repository.commit(lambda _: placement.mark_content_missing())
         )
     return applied
@@ -307,7 +307,7 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
     recorded = context.state.recorded
     if recorded is None:
-        recorded = await bridge.run(LinkStore(context.repository).cursor, context.link)
+        recorded = await blocking.run(LinkStore(context.repository).cursor, context.link)
         context.state.recorded = recorded
     return (
         recorded.cursor

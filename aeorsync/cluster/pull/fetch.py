@@ -31,7 +31,7 @@ from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, FullError
 from aeorsync.remote.peer import PeerClient
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
@@ -202,7 +202,7 @@ class _GroupDownload:
         failed: FailedFiles = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
-            found, bases, hashes = await bridge.run(
+            found, bases, hashes = await blocking.run(
                 partial(self._find_missing, needs_data=needs_data)
             )
             failed.update(found.failed)
@@ -214,11 +214,13 @@ class _GroupDownload:
                 await self._fetch(found.wanted, bases, hashes, is_own=is_own)
             except FullError:
                 # Other writes filled the disk meanwhile.
-                if not await bridge.run(self.space.reject_incomplete, self.contents, found.wanted):
+                if not await blocking.run(
+                    self.space.reject_incomplete, self.contents, found.wanted
+                ):
                     raise
                 continue
             if hashes is not None:
-                self.verified.update(await bridge.run(hashes.verified_files))
+                self.verified.update(await blocking.run(hashes.verified_files))
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored, so another lookup would find nothing
         unproven = [content for content in self.contents if content not in self.verified]
@@ -260,7 +262,7 @@ class _GroupDownload:
 
         async def take(chunks: list[Chunk | Delta]) -> None:
             store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
-            received = await bridge.run(store, self.repository, chunks, singles, hashes)
+            received = await blocking.run(store, self.repository, chunks, singles, hashes)
             self.verified.update(received.verified)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
@@ -420,7 +422,7 @@ async def verify_contents(repository: Repository, contents: list[Content]) -> Fa
                 failed[content] = error.message
 
     for group in group_by_size(contents, VERIFY_BYTES):
-        await bridge.run(check, group)
+        await blocking.run(check, group)
     return failed
 
 

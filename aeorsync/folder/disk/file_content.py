@@ -25,7 +25,7 @@ from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import CHUNK_REFERENCE, ChunkRange, Content, Fingerprint
 from aeorsync.folder.model.steps import Upload
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.framing import Chunk
 
 _CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked again"
@@ -372,4 +372,4 @@ def _read_blocks(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     ):
         yield data
         at += len(data)
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()

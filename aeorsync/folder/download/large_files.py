@@ -43,7 +43,7 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import decode
 from aeorsync.folder.model.steps import Download
 from aeorsync.folder.observe import interrupted
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.disk import durable
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk
@@ -133,7 +133,7 @@ class _ChunkedDownload:
         async with self._lock:
             partial_file = self._partial_file
             if partial_file is None:
-                partial_file = await bridge.run(self._prepare_download)
+                partial_file = await blocking.run(self._prepare_download)
             async with self._write_order:
                 await self._write_order.wait_for(
                     lambda: (
@@ -160,7 +160,7 @@ class _ChunkedDownload:
 
     async def finish(self) -> None:
         """Verify the file's hash and make the file durable."""
-        await bridge.run(self._verify_and_sync)
+        await blocking.run(self._verify_and_sync)
 
     def install(self, writer: LocalWriter, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
@@ -183,7 +183,7 @@ class _ChunkedDownload:
 
     async def close(self) -> None:
         """Close the file."""
-        await bridge.run_shielded(self._close)
+        await blocking.run_shielded(self._close)
 
     async def _fetch_piece(self, ids: list[bytes]) -> _ChunkData:
         """Return the data of some chunks. Several pieces are verified and decrypted at once."""
@@ -192,12 +192,12 @@ class _ChunkedDownload:
         # Fetch the chunks that were expected on the disk but are no longer there.
         if expected := [one for one in ids if one in on_disk]:
             chunks += await fetch_chunks(
-                context, await bridge.run(self._missing_locally, expected)
+                context, await blocking.run(self._missing_locally, expected)
             )
         try:
-            return await bridge.run(self._read_chunk_data, ids, chunks)
+            return await blocking.run(self._read_chunk_data, ids, chunks)
         except DamagedChunkError:
-            return await bridge.run(
+            return await blocking.run(
                 self._read_chunk_data, ids, await fetch_chunks(context, ids, checked=True)
             )
 
@@ -212,7 +212,7 @@ class _ChunkedDownload:
             if self._is_broken:
                 return
             with translate_disk_errors(self.path):
-                await bridge.run(partial_file.append_chunks, found, self.size)
+                await blocking.run(partial_file.append_chunks, found, self.size)
             self.bytes_done = partial_file.file.size
             self._pieces_written += 1
             self._write_order.notify_all()
@@ -312,7 +312,7 @@ async def download_and_install(
         while await download.transfer_piece():
             pass
         await download.finish()
-        return await bridge.run(download.install, writer, step)
+        return await blocking.run(download.install, writer, step)
     except PER_FILE_ERRORS as error:
         writer.report_failure(step.path, error)
         return None
@@ -325,7 +325,7 @@ def _resume_from_partial(partial_file: _PartialFile, ids: list[bytes], chunking:
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
     while data := os.pread(partial_file.file.handle, _READ_BLOCK_SIZE, at):
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()
         at += len(data)
         for chunk in chunker.feed(data):
             name = chunk_id(chunking.to_chunk(chunk))

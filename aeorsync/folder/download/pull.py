@@ -48,7 +48,7 @@ from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.deltas import DeltaBases
@@ -107,7 +107,7 @@ class _Pull:
 
     async def _skip_name_collisions(self, downloads: list[Download]) -> list[Download]:
         return (
-            await bridge.run(self._writer.skip_name_collisions, downloads)
+            await blocking.run(self._writer.skip_name_collisions, downloads)
             if downloads
             else downloads
         )
@@ -130,18 +130,18 @@ class _Pull:
     ) -> None:
         for at in range(0, len(downloads), MAX_BATCH_FILES):
             some = downloads[at : at + MAX_BATCH_FILES]
-            await bridge.run(interrupted.log_replacements, self._context.ledger, some)
-            await self._record_and_report(some, await bridge.run(apply_batch, some))
+            await blocking.run(interrupted.log_replacements, self._context.ledger, some)
+            await self._record_and_report(some, await blocking.run(apply_batch, some))
 
     # Moves
 
     async def _apply_moves(self, downloads: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
-        moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
+        moves, stats = await blocking.run(self._find_moves, downloads), self._context.stats
         for at in range(0, len(moves), MAX_BATCH_FILES):
             some = moves[at : at + MAX_BATCH_FILES]
-            updates = await bridge.run(self._writer.move_files, some)
-            await bridge.run(self._context.record_synced, updates)
+            updates = await blocking.run(self._writer.move_files, some)
+            await blocking.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
             succeeded = [step for step in some if step.path in updates]
             for step in succeeded:
@@ -182,7 +182,7 @@ class _Pull:
 
         async def work() -> None:
             for batch in waiting:
-                if fitting := await bridge.run(self._filter_by_free_space, batch):
+                if fitting := await blocking.run(self._filter_by_free_space, batch):
                     await self._download_batch(fitting)
                 if self._context.urgent_changes.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
@@ -254,26 +254,28 @@ class _Pull:
                 self._writer.report_failure(step.path, error)
 
         try:
-            await bridge.run(place)
+            await blocking.run(place)
         finally:
             await download.close()
         await self._record_and_report([step], updates)
 
     async def _download_batch(self, batch: list[Download], *, is_retry: bool = False) -> None:
         context = self._context
-        on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
+        on_disk, bases = (
+            ({}, {}) if is_retry else await blocking.run(self._find_local_chunks, batch)
+        )
         ids = split_chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch_chunks(context, ids, on_disk, bases, checked=is_retry)
         staged_batch = DownloadBatch(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._staging_lock:
-                await bridge.run(staged_batch.write_temp_files, chunks, on_disk)
+                await blocking.run(staged_batch.write_temp_files, chunks, on_disk)
             async with self._install_lock:
-                await bridge.run(interrupted.log_replacements, context.ledger, batch)
+                await blocking.run(interrupted.log_replacements, context.ledger, batch)
                 await self._install_batch(staged_batch)
         finally:
-            await bridge.run_shielded(staged_batch.close)
+            await blocking.run_shielded(staged_batch.close)
         if staged_batch.incomplete and not is_retry:
             await self._download_batch(staged_batch.incomplete, is_retry=True)
             return
@@ -284,19 +286,19 @@ class _Pull:
     async def _install_batch(self, staged_batch: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
         if staged_batch.fsyncs_each:
-            await bridge.run(staged_batch.install)
-            await bridge.run(staged_batch.folders.sync)
+            await blocking.run(staged_batch.install)
+            await blocking.run(staged_batch.folders.sync)
             await self._record_batch(staged_batch)
             return
         await self._sync_and_record_installed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
         self._installed_batches.append(staged_batch)
-        await bridge.run(staged_batch.install)
-        await bridge.run_shielded(staged_batch.close)
+        await blocking.run(staged_batch.install)
+        await blocking.run_shielded(staged_batch.close)
 
     async def _sync_and_record_installed(self) -> None:
         """Make staged data and the names of installed files durable, then record those files."""
-        await bridge.run(self._context.root.sync)
+        await blocking.run(self._context.root.sync)
         while self._installed_batches:
             await self._record_batch(self._installed_batches.pop())
 
@@ -336,8 +338,8 @@ class _Pull:
 
     async def _apply_deletions(self) -> None:
         removes = list(self._deletes.values())
-        updates = await bridge.run(self._writer.delete_entries, removes)
-        await bridge.run(self._context.record_synced, updates)
+        updates = await blocking.run(self._writer.delete_entries, removes)
+        await blocking.run(self._context.record_synced, updates)
         for path in updates:
             self._context.stats.deleted_local += 1
             self._context.report(Deleted(path, Side.LOCAL))
@@ -347,7 +349,7 @@ class _Pull:
     # Recording results
 
     async def _record_and_report(self, downloads: list[Download], updates: StateUpdates) -> None:
-        await bridge.run(self._record_in_ledger, downloads, updates)
+        await blocking.run(self._record_in_ledger, downloads, updates)
         size = 0
         for step in downloads:
             size += 0 if step.has_same_content else step.remote.size

@@ -39,7 +39,7 @@ from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import DISK_EXCLUSION, PRIVATE_EXCLUSION
-from aeorsync.runtime import bridge, private_marker
+from aeorsync.runtime import blocking, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
@@ -289,7 +289,7 @@ async def require_not_made_private(context: PassContext) -> None:
 
     The server would reject the files, but only after receiving their names and contents.
     """
-    if not context.scope.prefix or not await bridge.run(
+    if not context.scope.prefix or not await blocking.run(
         lambda: context.ledger.journal.remote_root_gone
     ):
         return

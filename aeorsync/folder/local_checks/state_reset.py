@@ -52,7 +52,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.disk import rename
 
 _GENERATION_ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
@@ -193,7 +193,7 @@ async def adopt_outdated_files(
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if not is_rolled_back:
         # Other files that the server has deleted are left to `plan.stale_copies`.
-        is_first = bool(copies) and await bridge.run(context.ledger.is_empty)
+        is_first = bool(copies) and await blocking.run(context.ledger.is_empty)
         new = copies if is_first else set()
     if not (new or remote_states):
         return {}
@@ -209,7 +209,7 @@ async def adopt_outdated_files(
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
         original_paths[path] = local.join(local.parent(path), original_name(local.name(path)))
-    contents, matching = await bridge.run(
+    contents, matching = await blocking.run(
         _compare_with_remote, context, files, original_paths, remote_states
     )
     differing = {path: contents[path] for path in contents.keys() - matching}
@@ -230,7 +230,7 @@ async def record_as_outdated(
     The ``older`` files are removed from ``local_changes``, unless they changed again. ``pending``
     are the paths with a pending remote change. Returns the new pending deletions.
     """
-    contents = await bridge.run(
+    contents = await blocking.run(
         read_contents, context, {path: local_changes[path] for path in older}
     )
     gone = {path: b"" for path in contents if path not in pending}
@@ -245,7 +245,7 @@ async def record_as_outdated(
             context.ledger.add_pending(gone)
 
     if states:
-        await bridge.run(record)
+        await blocking.run(record)
     return gone
 
 

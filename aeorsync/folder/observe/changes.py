@@ -51,7 +51,7 @@ from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server
 from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import DiffReply, Held
 
@@ -117,12 +117,12 @@ class RemoteChangeReader:
 
     async def run(self) -> RemoteReport:
         """Store the server's changes in the ledger, and return the findings."""
-        changed = await self._read_changes(await bridge.run(self._initial_cursor))
+        changed = await self._read_changes(await blocking.run(self._initial_cursor))
         if self._has_lost_deletions:
             changed |= await self._read_changes(None, may_doubt_server=False)
         if self._unconfirmed:
             # All changes were read, so commits that were not recognized in them never arrived.
-            await bridge.run(self._journal.unconfirmed_commits.clear)
+            await blocking.run(self._journal.unconfirmed_commits.clear)
         self._report.paths = changed
         return self._report
 
@@ -138,7 +138,7 @@ class RemoteChangeReader:
     ) -> set[str]:
         changed: set[str] = set()
         listed: set[str] | None = None
-        is_new = await bridge.run(self._ledger.is_empty)
+        is_new = await blocking.run(self._ledger.is_empty)
         is_doubtful = False
         async for page in diff_pages(self._context.server.diff, cursor, self._context.scope.globs):
             if await self._needs_listing(page, cursor):
@@ -149,7 +149,7 @@ class RemoteChangeReader:
                 self._report.is_listing, self._has_remote_root = True, False
                 is_doubtful = may_doubt_server and not (is_new or self._is_verified)
             resumes = listed is None and page.more
-            paths, new_changes = await bridge.run(
+            paths, new_changes = await blocking.run(
                 self._store_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
             )
             changed.update(new_changes)
@@ -157,14 +157,14 @@ class RemoteChangeReader:
                 listed.update(paths)
             cursor = page.root_hash
             self._context.report(Progress(Phase.LISTING, len(changed), 0))
-        changed.update(await bridge.run(self._store_final_cursor, listed, page.root_hash))
+        changed.update(await blocking.run(self._store_final_cursor, listed, page.root_hash))
         return changed
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
         """Whether a full listing is needed, because the cluster or its policies changed."""
         if page.cluster != self._cluster and await self._check_cluster(page.cluster, cursor):
             return True
-        return await bridge.run(self._has_new_policies, page.policies) and cursor is not None
+        return await blocking.run(self._has_new_policies, page.policies) and cursor is not None
 
     def _has_new_policies(self, policies: str) -> bool:
         """Record the server's policies.
@@ -184,17 +184,17 @@ class RemoteChangeReader:
 
         ``cluster`` is empty for an old server.
         """
-        known = await bridge.run(self._known_cluster, cluster) if cluster else None
+        known = await blocking.run(self._known_cluster, cluster) if cluster else None
         is_renamed = known not in {None, cluster}
         if is_renamed:
             if known not in (await self._context.server.blob_config()).formerly:
                 forget = forget_command(self._context.root.path)
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
-            await bridge.run(self._store_renamed_cluster, cluster)
+            await blocking.run(self._store_renamed_cluster, cluster)
         self._cluster = cluster
         self._is_verified = self._may_upload and known is not None
-        if self._is_verified and await bridge.run(lambda: bool(self._journal.server_in_doubt)):
-            await bridge.run(setattr, self._journal, "server_in_doubt", None)
+        if self._is_verified and await blocking.run(lambda: bool(self._journal.server_in_doubt)):
+            await blocking.run(setattr, self._journal, "server_in_doubt", None)
             # The pending changes may have come from another server.
             return cursor is not None
         return is_renamed
@@ -375,12 +375,12 @@ async def server_recognizes_ledger(
 
     This identifies the cluster of a ledger that predates cluster names, even at another address.
     """
-    versions = await bridge.run(_sample_versions, ledger)
+    versions = await blocking.run(_sample_versions, ledger)
     if not versions:
         return False
     reply = await server.seen({scope.absolute(path): one for path, one in versions.items()})
     if reply.stands or reply.past:
-        await bridge.run(_store_cluster_name, ledger, name)
+        await blocking.run(_store_cluster_name, ledger, name)
         return True
     return False
 

@@ -31,7 +31,7 @@ from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.observe.unseen import VersionStatus
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.sync import FileAdded, LinkAdded
 
 RECHECK_DELAY_S: Final = 0.5
@@ -69,13 +69,13 @@ async def defer_forged_paths(
         for path in remote_states
         if (gone := server.deletion_records.deleted_history(absolute(path)))
     }
-    exempt = await bridge.run(_exempt_paths, context, remote_states, response)
-    forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
+    exempt = await blocking.run(_exempt_paths, context, remote_states, response)
+    forged = await blocking.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
-    released = await bridge.run(
+    released = await blocking.run(
         _apply_releases, context, forged, remote_states, may_upload=may_upload
     )
-    newly_forged = await bridge.run(
+    newly_forged = await blocking.run(
         _record_forged, context.ledger, forged, remote_states, released
     )
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
@@ -175,7 +175,7 @@ async def _recheck_with_server(
         if entry is None:
             continue
         if not isinstance(entry, FileAdded | LinkAdded):
-            synced = await bridge.run(context.ledger.synced_state, path)
+            synced = await blocking.run(context.ledger.synced_state, path)
             loser_histories = (MarkedId.parse(one.version).history for one in entry.losers)
             held = MarkedId.parse(synced.version if synced else "").history
             if is_folder(remote_states[path]) and covers(
@@ -185,7 +185,7 @@ async def _recheck_with_server(
         elif forged[path] == HEADER_UNAVAILABLE:
             state = remote.entry_to_state(entry)
             if state != remote_states[path]:
-                await bridge.run(context.ledger.add_pending, {path: remote.encode(state)})
+                await blocking.run(context.ledger.add_pending, {path: remote.encode(state)})
                 context.remaining.retry_paths.add(path)
 
 

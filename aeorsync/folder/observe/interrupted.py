@@ -43,7 +43,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, SentChange
-from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime import blocking, randomness
 
 
 def log_commit(context: PassContext, sent: list[SentChange]) -> str:
@@ -60,14 +60,14 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
 async def recover_commits(context: PassContext) -> dict[str, list[SentChange]]:
     """Query commits that got no response. Return the changes of unknown ones, by path."""
     unconfirmed: dict[str, list[SentChange]] = {}
-    for op, rows in (await bridge.run(context.ledger.journal.unconfirmed_commits.all)).items():
+    for op, rows in (await blocking.run(context.ledger.journal.unconfirmed_commits.all)).items():
         try:
             reply = await context.server.committed(op)
         except NotFoundError:
             for row in rows:
                 unconfirmed.setdefault(row.path, []).append(row)
             continue
-        await bridge.run(context.record_commit, op, rows, reply)
+        await blocking.run(context.record_commit, op, rows, reply)
     return unconfirmed
 
 

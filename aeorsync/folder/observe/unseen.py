@@ -45,7 +45,7 @@ from aeorsync.folder.model.local import FOLDER_FINGERPRINT, Fingerprint, LocalCh
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.sync import Held
 
 _LAGGING_MESSAGE: Final = (
@@ -94,10 +94,10 @@ async def query_version_status(
     """
     rows = {**dict.fromkeys(unreported_edits, b""), **dict(remote_changes)}
     versions, resurrected = (
-        await bridge.run(_versions_at_risk, context, rows, recreated) if rows else ({}, {})
+        await blocking.run(_versions_at_risk, context, rows, recreated) if rows else ({}, {})
     )
     tombstoned_directories = (
-        await bridge.run(_tombstoned_directories, context.ledger, rows, resurrected)
+        await blocking.run(_tombstoned_directories, context.ledger, rows, resurrected)
         if rows
         else set[str]()
     )
@@ -116,14 +116,14 @@ async def query_version_status(
     )
     hidden = versions.keys() & set(map(relative, reply.hidden)) - tombstoned_directories
     if hidden:
-        await bridge.run(_record_hidden, context.ledger, hidden)
+        await blocking.run(_record_hidden, context.ledger, hidden)
         versions = {path: one for path, one in versions.items() if path not in hidden}
         resurrected = {path: one for path, one in resurrected.items() if path not in hidden}
     late = versions.keys() & set(map(relative, reply.late))
     # Directories have no versions. A missing one was deleted, unless the node lags behind.
     folders = {path for path, one in versions.items() if not one.version}
     not_seen = versions.keys() - current - set(map(relative, reply.past)) - (folders - late)
-    await bridge.run(
+    await blocking.run(
         context.ledger.journal.unreported_changes.remove, unreported_edits - not_seen
     )  # edits that the server has seen
     for path in sorted(late):
@@ -133,7 +133,7 @@ async def query_version_status(
         for path in resurrected.keys() - not_seen
         if _is_superseded(rows[path], resurrected[path].version)
     }
-    await bridge.run(
+    await blocking.run(
         context.ledger.add_pending, dict.fromkeys(superseded, b"")
     )  # known to be deleted
     context.remaining.retry_paths |= superseded
@@ -268,7 +268,7 @@ def _record_hidden(ledger: Ledger, paths: Iterable[str]) -> None:
 
 async def recheck_hidden(context: PassContext) -> None:
     """Query which paths are still hidden, and resume syncing the others."""
-    hidden_states = await bridge.run(context.ledger.journal.hidden.all)
+    hidden_states = await blocking.run(context.ledger.journal.hidden.all)
     if not hidden_states:
         return
     absolute = context.scope.absolute
@@ -283,7 +283,7 @@ async def recheck_hidden(context: PassContext) -> None:
         path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden
     }
     if visible:
-        await bridge.run(_restore_hidden, context, visible)
+        await blocking.run(_restore_hidden, context, visible)
 
 
 def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) -> None:

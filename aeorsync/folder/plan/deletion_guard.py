@@ -52,7 +52,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
 from aeorsync.folder.plan.deletion_count import BURST_GAP_MS, DeletionCount, deletions_in_burst
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
 
@@ -139,10 +139,10 @@ class DeletionGuard:
                 or the server may be another one.
         """
         if self._options.restore is not None:
-            await bridge.run(self._clear_holds_for_restore, self._options.restore)
+            await blocking.run(self._clear_holds_for_restore, self._options.restore)
             return True
         by_git = await self._removed_by_git()
-        decisions = await bridge.run(self._decide_both_sides, by_git)
+        decisions = await blocking.run(self._decide_both_sides, by_git)
         if decisions is None:
             return False
         summaries = [await self._summarize_hold(one) for one in decisions if one.held]
@@ -154,7 +154,7 @@ class DeletionGuard:
         )
         stops = bool(summaries) and not (self._is_watching or is_deferred)
         if not self._options.dry_run:
-            await bridge.run(self._record_decisions, decisions, summaries, stops=stops)
+            await blocking.run(self._record_decisions, decisions, summaries, stops=stops)
         if stops:
             self._stop_single_run(decisions, summaries)
         elif summaries and not is_deferred:
@@ -170,7 +170,7 @@ class DeletionGuard:
             MassDeletionError: A single run has applied a release, but holds other deletions.
         """
         if self._has_held_paths:
-            await bridge.run(self._clear_used_releases)
+            await blocking.run(self._clear_used_releases)
         if self._error is not None:
             raise self._error
 
@@ -479,7 +479,7 @@ class DeletionGuard:
                 self._deleted_contents(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
             )
 
-        deleted, found = await bridge.run(deleted_here), set[str]()
+        deleted, found = await blocking.run(deleted_here), set[str]()
         for index, synced in indexes.items() if len(deleted) > ALWAYS_ALLOWED_DELETIONS else ():
             found |= await git_checkouts.removed_by_git(self._context, index, synced, deleted)
         return found
@@ -588,12 +588,12 @@ class DeletionGuard:
                 earlier=len(decision.burst),
             )
         directory = posixpath.commonpath([hold.directory, *set(map(local.parent, paths))])
-        total = decision.total or hold.total or await bridge.run(self._ledger.count_files)
+        total = decision.total or hold.total or await blocking.run(self._ledger.count_files)
         count = len(decision.held)
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
     async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
-        return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
+        return await blocking.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
     def _record_decisions(
         self, decisions: list[_SideDecision], summaries: list[Hold], *, stops: bool

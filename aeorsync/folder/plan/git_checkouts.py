@@ -19,7 +19,7 @@ from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Plan
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.limits import MIB
 
 _INDEX_PATH: Final = ".git/index"
@@ -65,7 +65,7 @@ async def removed_by_git(
                 return {top + path for path in before - after}.intersection(deleted)
         return set()
 
-    return await bridge.run(compare)
+    return await blocking.run(compare)
 
 
 def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:

@@ -45,7 +45,7 @@ from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.scan.program_files import is_git_bookkeeping
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.limits import MIB
 
 _PACKED_REFS: Final = "packed-refs"
@@ -76,7 +76,7 @@ async def merge_repositories(
     if not (local_changes and remote_changes):
         return remote_changes
     rows = dict(remote_changes)
-    prefixes = await bridge.run(
+    prefixes = await blocking.run(
         _find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back
     )
     for prefix in prefixes:
@@ -166,15 +166,15 @@ class _RepositoryMerge:
 
     async def merge_branches(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
-        ours = await bridge.run(self._local_branches)
+        ours = await blocking.run(self._local_branches)
         files = await self._read_remote([_PACKED_REFS, *ours])
-        hidden = await bridge.run(self._unchanged_remotely, ours)
+        hidden = await blocking.run(self._unchanged_remotely, ours)
         theirs = {name: tip for name, tip in _read_ref_tips(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
         remote_logs, local_logs = (
             await self._read_remote(logs),
-            await bridge.run(self._read_local, ["HEAD", *logs]),
+            await blocking.run(self._read_local, ["HEAD", *logs]),
         )
         former_tips = {
             name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")
@@ -195,7 +195,7 @@ class _RepositoryMerge:
         stay = ahead | (ours.keys() - theirs.keys() if _PACKED_REFS in files else set())
         if writes:
             tips = {name: ours[name] for name in stay - self._locally_changed}
-            await bridge.run(
+            await blocking.run(
                 self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()}
             )
             for name, new in sorted(rescued.items()):
@@ -206,7 +206,7 @@ class _RepositoryMerge:
             ahead.add("HEAD")
         else:
             older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
-        await bridge.run(self._record_as_edits, ahead)
+        await blocking.run(self._record_as_edits, ahead)
         return {self._prefix + name for name in older & self._locally_changed}
 
     def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
@@ -284,7 +284,7 @@ class _RepositoryMerge:
         chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
             raise DamagedChunkError("the server does not have all of it yet")
-        return await bridge.run(
+        return await blocking.run(
             lambda: {
                 name: _bytes_to_text(
                     b"".join(

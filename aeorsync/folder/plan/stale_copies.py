@@ -46,7 +46,7 @@ from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.scan import program_files
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.deleted import DeletedPath, TrashRequest
 from aeorsync.wire.headers import NS_PER_MS
 
@@ -105,7 +105,7 @@ class StaleCopyFinder:
         """
         if not (self._local_changes or self._rows or is_full):
             return []
-        is_fresh, earlier, new = await bridge.run(self._select_candidates, is_full=is_full)
+        is_fresh, earlier, new = await blocking.run(self._select_candidates, is_full=is_full)
         if earlier:
             await self._recheck_restorable(earlier)
         # An edit of a deleted file is uploaded, but the file may have been purged.
@@ -119,10 +119,10 @@ class StaleCopyFinder:
         )
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
-            await bridge.run(self._record_stale_copies, stale)
+            await blocking.run(self._record_stale_copies, stale)
         purged = sorted(path for path, one in deleted.items() if one.is_purged)
         if purged and self._options.direction is not Direction.PULL:
-            self._report_purged(await bridge.run(self._outside_private_folders, purged))
+            self._report_purged(await blocking.run(self._outside_private_folders, purged))
         return sorted(self._rows.items())
 
     def _select_candidates(
@@ -211,9 +211,9 @@ class StaleCopyFinder:
         if not deleted:
             return {}
         stale = await self._filter_restorable(
-            await bridge.run(self._match_trashed_versions, deleted)
+            await blocking.run(self._match_trashed_versions, deleted)
         )
-        spared = await bridge.run(self._keep_repositories_whole, stale)
+        spared = await blocking.run(self._keep_repositories_whole, stale)
         directories = {
             path
             for path, one in deleted.items()
@@ -237,14 +237,14 @@ class StaleCopyFinder:
         if not lost:
             return
         # A repository stays whole, and a file keeps the directories above it.
-        repositories = await bridge.run(self._enclosing_git_dirs, lost)
+        repositories = await blocking.run(self._enclosing_git_dirs, lost)
         lost |= {path for path in earlier if not repositories.isdisjoint(_ancestor_paths(path))}
         lost |= local.ancestor_folders(lost) & earlier.keys()
         for path in lost:
             self._rows.pop(path, None)
             self._local_changes.pop(path, None)
         if not self._options.dry_run:
-            await bridge.run(self._forget_stale_copies, lost)
+            await blocking.run(self._forget_stale_copies, lost)
             self._context.remaining.needs_full_pass = True
 
     def _forget_stale_copies(self, paths: Collection[str]) -> None:

@@ -56,7 +56,7 @@ from aeorsync.folder.model.local import (
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import MISSING_STAT, Listing, StatFields
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import encryption
 
@@ -284,7 +284,7 @@ class Scan:
 
     def _compare_directory(self, frame: _DirectoryFrame, depth: int) -> Iterator[LocalChange]:
         """Compare one directory, and queue its subdirectories."""
-        bridge.raise_if_cancelled()
+        blocking.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
         if self._report_if_locked(frame):
             return

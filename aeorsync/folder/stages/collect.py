@@ -28,7 +28,7 @@ from aeorsync.folder.plan import (
 )
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 
@@ -83,11 +83,11 @@ class ChangeCollector:
 
     async def run(self) -> Changes | None:
         """Return the changes, or None if they are incomplete and a full pass must follow."""
-        await bridge.run(self._load_rules_and_conflicts)
+        await blocking.run(self._load_rules_and_conflicts)
         scanned, report = await self._collect_changes()
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
-        if await bridge.run(self._selection_changed, scanned, report) or await bridge.run(
+        if await blocking.run(self._selection_changed, scanned, report) or await blocking.run(
             restoring.forget_missing, self._ledger, self._options.restore, scanned.changes.values()
         ):
             return None
@@ -119,19 +119,19 @@ class ChangeCollector:
     async def _collect_changes(self) -> tuple[LocalScan, RemoteReport]:
         """Scan the folder and read the remote changes, concurrently where that is safe."""
         if not self._scan_scope.remote:
-            return await bridge.run(self.scan), RemoteReport()
+            return await blocking.run(self.scan), RemoteReport()
         # This must precede the scan, which compares the disk with the synced state.
         unconfirmed = await interrupted.recover_commits(self._context)
         if self._scan_scope.paths is None:
             await recheck_hidden(self._context)
         may_be_interrupted = self._scan_scope.all_pending or not self._pair.temps_cleaned
         if may_be_interrupted and not self._options.dry_run:
-            self._unrecorded_downloads = await bridge.run(
+            self._unrecorded_downloads = await blocking.run(
                 interrupted.find_unrecorded_downloads, self._context
             )
         # The scan drops newly ignored paths. Only then does a listing store them as pending.
-        scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
-        scanned = await bridge.run(self.scan) if scans_first else None
+        scans_first = self._needs_listing and not await blocking.run(self._ledger.is_empty)
+        scanned = await blocking.run(self.scan) if scans_first else None
         reader = RemoteChangeReader(
             self._context,
             self._conflicted,
@@ -142,7 +142,7 @@ class ChangeCollector:
         reading = asyncio.create_task(reader.run())
         try:
             if scanned is None:
-                scanned = await bridge.run(self.scan)
+                scanned = await blocking.run(self.scan)
             return scanned, await reading
         finally:
             await cancel_and_wait([reading])

@@ -34,7 +34,7 @@ from aeorsync.folder.plan import (
     stale_copies,
 )
 from aeorsync.folder.stages.collect import Changes, LocalScan
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 
 class VerifiedChanges(msgspec.Struct, frozen=True):
@@ -62,8 +62,8 @@ async def verify_changes(
     options, is_rolled_back = pair.options, pair.is_rolled_back
     # The checks remove the changes that they explain from this copy.
     local_changes, scan = dict(changes.local.changes), changes.local.scan
-    pending = await bridge.run(_pending_in_scope, pair.ledger, scan_scope, changes)
-    await bridge.run(adopt_conflict_copies, context, local_changes, pending)
+    pending = await blocking.run(_pending_in_scope, pair.ledger, scan_scope, changes)
+    await blocking.run(adopt_conflict_copies, context, local_changes, pending)
     if is_rolled_back or options.direction is not Direction.PUSH:
         deletions = await state_reset.adopt_outdated_files(
             context, local_changes, pending, is_rolled_back=is_rolled_back
@@ -82,9 +82,9 @@ async def verify_changes(
         context, pending, changes.remote.unreported_edits, changes.remote.recreated
     )
     if status.hidden:  # these paths no longer have a synced state
-        scanned = await bridge.run(rescan)
+        scanned = await blocking.run(rescan)
         local_changes, scan = dict(scanned.changes), scanned.scan
-        await bridge.run(adopt_conflict_copies, context, local_changes, pending)
+        await blocking.run(adopt_conflict_copies, context, local_changes, pending)
     if pair.private is not None:
         from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 

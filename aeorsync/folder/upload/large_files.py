@@ -59,7 +59,7 @@ from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import has_synced_metadata
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
@@ -99,7 +99,7 @@ async def read_all_chunks(
         while remaining:
             some = [remaining.popleft() for _ in range(min(len(remaining), _CHUNKS_PER_READ))]
             try:
-                chunks = await bridge.run(read_chunks, context.root, step, some)
+                chunks = await blocking.run(read_chunks, context.root, step, some)
             except AeorError as error:
                 refusal = BadRequestError(error.message)
                 refusal.path = context.scope.absolute(step.path)
@@ -144,7 +144,7 @@ class LargeUpload:
             some = self._pop_next_ranges(self._missing)
         if not some:
             return False
-        chunks = await bridge.run(read_chunks, self.context.root, self.step, some)
+        chunks = await blocking.run(read_chunks, self.context.root, self.step, some)
         chunks = await self._recipes.send([self.step], chunks)
         await self._send_chunks(chunks, self.size - self.bytes_done)
         self.bytes_done += sum(chunk_range.size for chunk_range in some)
@@ -175,7 +175,7 @@ class LargeUpload:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.step.is_unread:
             may_grow = self.context.keeps_changing(self.path)
-            content = await bridge.run(
+            content = await blocking.run(
                 hash_edited_file, self.context.root, self.step, may_grow=may_grow
             )
             self.step = self.step.with_content(content)
@@ -211,7 +211,7 @@ class NewFileUpload(LargeUpload):
         """Read the next piece, and send what the server lacks of it; return False at the end."""
         async with self._lock:
             before = self._bytes_read
-            window = await bridge.run(self._read_next_chunks)
+            window = await blocking.run(self._read_next_chunks)
             size = self._bytes_read - before
         if window:
             needed = await self.context.server.check(list(window))
@@ -221,7 +221,7 @@ class NewFileUpload(LargeUpload):
             window.clear()
             if some:
                 await self._send_chunks(
-                    await bridge.run(lambda: list(starmap(compress_chunk, some))), coming
+                    await blocking.run(lambda: list(starmap(compress_chunk, some))), coming
                 )
         self.bytes_done += size
         return size > 0
@@ -234,7 +234,7 @@ class NewFileUpload(LargeUpload):
             )
             with translate_disk_errors(self.path):
                 fingerprint, may_grow = self.step.fingerprint, self._may_grow
-                await bridge.run(
+                await blocking.run(
                     require_content, self._handle, fingerprint, content, may_grow=may_grow
                 )
             self.step = self.step.with_content(content)
@@ -244,7 +244,7 @@ class NewFileUpload(LargeUpload):
         """Close the file."""
         handle, self._handle = self._handle, -1
         if handle >= 0:
-            await bridge.run_shielded(os.close, handle)
+            await blocking.run_shielded(os.close, handle)
 
     def _read_next_chunks(self) -> dict[bytes, memoryview | bytes]:
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""

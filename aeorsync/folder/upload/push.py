@@ -73,7 +73,7 @@ from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_change
 from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.blobs import (
     CommitReply,
@@ -138,7 +138,7 @@ class _Push:
         self._origins = UploadOrigins.empty()
 
     async def run(self) -> None:
-        await bridge.run(self._load_cursor_and_origins)
+        await blocking.run(self._load_cursor_and_origins)
         batches = self._split_into_batches()
         ahead: deque[asyncio.Task[_PreparedBatch]] = deque()
         try:
@@ -169,9 +169,9 @@ class _Push:
             await cancel_and_wait(ahead)
             await self._wait_until_recorded()
             if self._denied:
-                await bridge.run(self._undo_local_deletions, self._denied)
+                await blocking.run(self._undo_local_deletions, self._denied)
             if self._large.unchanged:
-                await bridge.run(self._context.record_scanned_as_synced, self._large.unchanged)
+                await blocking.run(self._context.record_scanned_as_synced, self._large.unchanged)
 
     def _split_into_batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
@@ -237,7 +237,7 @@ class _Push:
         )
         if unread:
             async with read_lock:
-                results, keys = await bridge.run(self._read_and_detect_keys, unread)
+                results, keys = await blocking.run(self._read_and_detect_keys, unread)
             self._modes |= results.modes
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
@@ -257,7 +257,7 @@ class _Push:
                 for name in chunk_ids(upload.content.chunks)
             }
         async with read_lock:
-            chunks, failed = await bridge.run(
+            chunks, failed = await blocking.run(
                 read_wanted_chunks, self._context.root, files, wanted, results
             )
         if batch.size > MAX_UNCHECKED_BYTES and any(upload.synced for upload in files):
@@ -286,7 +286,7 @@ class _Push:
         while batch.count:
             rows = sent_changes(batch)
             self._context.urgent_changes.own_paths.update(row.path for row in rows)
-            op = await bridge.run(interrupted.log_commit, self._context, rows)
+            op = await blocking.run(interrupted.log_commit, self._context, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._resend_whole]
             stated = self._origins.paths_for_commit(
                 [row.path for row in rows], (g.path for g in batch.uploads)
@@ -303,7 +303,7 @@ class _Push:
             except AeorError as error:
                 if not _is_definite_rejection(error):
                     raise  # it may have succeeded; the next pass checks the log
-                await bridge.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
+                await blocking.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
                 if isinstance(error, FullError):
                     batch, chunks = self._without_new_content(batch, error), []
                 else:
@@ -315,7 +315,7 @@ class _Push:
                 self._update_cursor(reply)
                 await self._wait_until_recorded()
                 if ids := self._origins.mark_committed(stated):
-                    await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
+                    await blocking.run(directory_ids.store_ids, self._context.ledger, ids)
                 recording = self._record_and_report(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
@@ -378,13 +378,13 @@ class _Push:
         known, paths = self._modes, [upload.path for upload in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
-        modes = await bridge.run(read_modes, self._context.root, paths)
+        modes = await blocking.run(read_modes, self._context.root, paths)
         if modes is None:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it no longer exists"))
         modes |= read
         closed = [upload for upload in batch.uploads if upload.was_restricted]
-        replaced = await bridge.run(self._find_replaced_paths, closed) if closed else set()
+        replaced = await blocking.run(self._find_replaced_paths, closed) if closed else set()
         uploads = [
             one.with_mode(
                 modes.get(one.path), self._sources.get(one.path), is_replaced=one.path in replaced
@@ -413,7 +413,7 @@ class _Push:
         since: str | None,
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
-        await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
+        await blocking.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
         self._report_committed(batch)
 
     async def _wait_until_recorded(self) -> None:

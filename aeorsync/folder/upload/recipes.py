@@ -15,7 +15,7 @@ from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 
@@ -33,12 +33,12 @@ class RecipeSender:
     async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE}
-        bases = {} if self._is_disabled else await bridge.run(_find_delta_bases, uploads, large)
+        bases = {} if self._is_disabled else await blocking.run(_find_delta_bases, uploads, large)
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
         requested = list(dict.fromkeys(base for some in bases.values() for base in some))
         signatures = await self._context.server.parts(requested[:MAX_PARTS_REQUEST_IDS])
-        recipes = await bridge.run(_encode_recipes, chunks, bases, signatures)
+        recipes = await blocking.run(_encode_recipes, chunks, bases, signatures)
         if not recipes:
             self._is_disabled = True
             return list(chunks)
@@ -55,7 +55,7 @@ async def find_missing_chunks(context: PassContext, uploads: Iterable[Upload]) -
     likely has them, and a key that may not query chunks may still refer to these. If they are
     missing, the commit reports it.
     """
-    names = await bridge.run(_find_unsynced_chunks, context, list(uploads))
+    names = await blocking.run(_find_unsynced_chunks, context, list(uploads))
     return await context.server.check(sorted(names)) if names else names
 
 

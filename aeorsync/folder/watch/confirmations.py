@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import Side
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import holds
 from aeorsync.folder.watch.triggers import PassTriggers
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 
 POLL_INTERVAL_S: Final = 3.0
 MAX_PATHS: Final = 500
@@ -32,12 +32,12 @@ async def poll_confirmations(pair: SyncPair, triggers: PassTriggers) -> None:
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
         with suppress(AeorError):  # a pass reports what is wrong with the server or the ledger
-            if not await bridge.run(_awaits_confirmation, pair.ledger):
+            if not await blocking.run(_awaits_confirmation, pair.ledger):
                 queue, noticed = [], set()
                 continue
-            queue = queue or await bridge.run(_unreleased_paths, pair.ledger)
+            queue = queue or await blocking.run(_unreleased_paths, pair.ledger)
             batch, queue = queue[:MAX_PATHS], queue[MAX_PATHS:]
-            versions = await bridge.run(holds.synced_versions, pair.ledger, pair.scope, batch)
+            versions = await blocking.run(holds.synced_versions, pair.ledger, pair.scope, batch)
             reply = await pair.server.seen(versions)
             confirmed = {(x, versions[x].version) for x in versions.keys() & reply.confirmed}
             if not confirmed <= noticed:

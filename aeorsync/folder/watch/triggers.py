@@ -38,7 +38,7 @@ from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.folder.watch.watch import FolderWatcher, IgnorePredicate, WatchTiming
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 
 MAX_PATHS_PER_PASS: Final = 2000
@@ -312,7 +312,7 @@ async def listen_to_folder(
         paths = await watch.wait_for_changes()
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
-            excluded = await bridge.run(ledger.journal.exclusions.all)
+            excluded = await blocking.run(ledger.journal.exclusions.all)
             paths = frozenset(path for path in paths if not _is_excluded(path, excluded))
             if not paths:
                 continue

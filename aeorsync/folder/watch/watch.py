@@ -40,7 +40,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
-from aeorsync.runtime import bridge, private_marker
+from aeorsync.runtime import blocking, private_marker
 from aeorsync.runtime.disk import inotify
 from aeorsync.runtime.disk.inotify import Event, Mask
 from aeorsync.runtime.disk.open_files import list_entries
@@ -355,7 +355,7 @@ class FolderWatcher:
     async def __aexit__(self, *_: object) -> None:
         if self._feed is not None:
             self._feed.stop()
-        await bridge.run(self._thread.join)
+        await blocking.run(self._thread.join)
         if self._feed is not None:
             self._feed.close()
 

@@ -21,7 +21,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from tests.api.conftest import Browser, Start
 from tests.support.repositories import put, put_many
 
@@ -255,13 +255,13 @@ def test_invitation_stays_open_while_its_key_is_being_created(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     guest = Guest(call, invite(call)["code"])
-    await_result, meanwhile = bridge.await_result, []
+    await_result, meanwhile = blocking.await_result, []
 
     async def asked_first(future):
         monkeypatch.undo()
         meanwhile.append((await call.client.get(guest.place)).json())
         return await await_result(future)
 
-    monkeypatch.setattr(invitations.bridge, "await_result", asked_first)
+    monkeypatch.setattr(invitations.blocking, "await_result", asked_first)
     guest.come()
     assert [told["state"] for told in meanwhile] == ["open"]

@@ -14,7 +14,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.cluster import chunks
 from aeorsync.core.hashing import chunk_id
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.server.response import ResponseSender
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
@@ -42,7 +42,7 @@ class Giver:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         node: Any = self
-        answer = await bridge.run(chunks.stored_chunks_response, node, NAMES)
+        answer = await blocking.run(chunks.stored_chunks_response, node, NAMES)
         assert answer is not None
         await answer(scope, receive, send)
 

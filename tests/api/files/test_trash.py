@@ -9,7 +9,7 @@ from aeorsync.api.files import trash
 from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
 from tests.api.asking import fill, later, listed, problem, unchanged
 from tests.api.conftest import Browser
@@ -88,9 +88,9 @@ def test_restore_is_stale_if_the_path_changes_concurrently(
 
     async def overtaken(node, *rest):  # type: ignore[no-untyped-def]
         found = await rescued(node, *rest)
-        await bridge.run(put, node.repository, "/a", b"deleted later")
+        await blocking.run(put, node.repository, "/a", b"deleted later")
         path = paths.parse("/a")
-        await bridge.await_result(
+        await blocking.await_result(
             node.repository.commit(lambda draft: operations.delete(draft, path))
         )
         return found

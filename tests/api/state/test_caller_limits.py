@@ -22,7 +22,7 @@ from aeorsync.api.state.caller_limits import (
 )
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError, RateLimitedError
-from aeorsync.runtime.bridge import raise_if_cancelled
+from aeorsync.runtime.blocking import raise_if_cancelled
 
 
 def endless(begun: threading.Event) -> None:

@@ -21,7 +21,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge
+from aeorsync.runtime import blocking
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 from aeorsync.wire.peers import PeerSettings
 from tests.tools.simulation.acts import step
@@ -294,7 +294,7 @@ class Whole(Small):
         self.said_of.add(folder)
         path = parse(folder)
         await self.as_member(
-            node, lambda _: bridge.await_result(node.repository.policies.change(path, said))
+            node, lambda _: blocking.await_result(node.repository.policies.change(path, said))
         )
 
     async def set_role(self, node: Node, of: Node, *, is_replica: bool | None) -> None:
@@ -302,7 +302,7 @@ class Whole(Small):
         self.said_of.add("/")
         said = {"replica_only": is_replica}
         await self.as_member(
-            node, lambda member: bridge.await_result(member.roles.change(of.id, said))
+            node, lambda member: blocking.await_result(member.roles.change(of.id, said))
         )
 
     # Links
