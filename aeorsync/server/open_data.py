@@ -35,7 +35,7 @@ from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import establish_join_trust
 from aeorsync.server.open_shared import open_shared

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.repository import Repository
 

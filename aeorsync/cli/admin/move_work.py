@@ -15,7 +15,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.random_ids import first_head, new_node_id

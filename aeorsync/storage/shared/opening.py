@@ -14,7 +14,7 @@ from psycopg.pq import Conninfo, version
 
 from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.data_folder import CONFIG, DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, is_store_used, new_node_id
 from aeorsync.storage.shared.bucket import SILENCE_S, is_local

@@ -12,7 +12,7 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.shared import claim, opening

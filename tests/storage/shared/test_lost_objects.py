@@ -10,7 +10,7 @@ import pytest
 from aeorsync.core.chunks import manifest
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository

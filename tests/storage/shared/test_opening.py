@@ -10,7 +10,7 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.config.settings import with_s3_environment
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared import database, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import translate_database_error

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import FullError, UnavailableError
-from aeorsync.runtime.shared_place import SharedStoreLocation
+from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import connect
 from tests.support.buckets import S3Server
