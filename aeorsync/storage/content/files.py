@@ -20,7 +20,7 @@ from aeorsync.core.chunks.manifest import (
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.concurrency.hash_ahead import BackgroundHasher
+from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
 from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified

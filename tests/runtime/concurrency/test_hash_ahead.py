@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.hash_ahead import (
+from aeorsync.runtime.concurrency.background_hashing import (
     MAX_BACKGROUND_FILES,
     MIN_BACKGROUND_BYTES,
     BackgroundHasher,
