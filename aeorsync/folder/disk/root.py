@@ -49,7 +49,7 @@ from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.runtime.disk import beneath, durable, mounts
+from aeorsync.runtime.disk import durable, mounts, openat2
 from aeorsync.runtime.disk.birth import birth_time_ns
 
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
@@ -246,7 +246,7 @@ class SafeRoot:
     def _path_resolves_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""
         # This runs for each installed file, so let the kernel resolve the path if it can.
-        quick = beneath.open_subdirectory(self._handle, path)
+        quick = openat2.open_subdirectory(self._handle, path)
         try:
             handle = self.open_descriptor(path) if quick is None else FileDescriptor(quick)
         except OSError:
