@@ -17,7 +17,7 @@ from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
-from aeorsync.runtime.disk import birth, mounts
+from aeorsync.runtime.disk import birth_time, mounts
 from aeorsync.storage.maintenance.collector import Collector
 from tests.folder.stories import PULL, PUSH, Make, Person, share, sync
 from tests.support.clock import PassingClock
@@ -330,7 +330,7 @@ def test_a_new_file_that_reuses_the_inode_of_a_hidden_one_is_uploaded(
         was = ledger.journal.hidden.get("hr/x")
         reused = was.fingerprint._replace(inode=(a.path / "new").stat().st_ino)
         ledger.journal.hidden.update({"hr/x": replace(was, fingerprint=reused)})
-    with patch.object(birth, "_statx", birth._statx if has_birth_times else None):
+    with patch.object(birth_time, "_statx", birth_time._statx if has_birth_times else None):
         assert [one.path for one in a.sync().failures] == ["renamed/y"]
     b.sync()
     assert b.held == ["hr/x", "hr/y", "new", "open"]

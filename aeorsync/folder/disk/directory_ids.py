@@ -21,7 +21,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
-from aeorsync.runtime.disk.birth import birth_time_ns
+from aeorsync.runtime.disk.birth_time import birth_time_ns
 
 UNKNOWN: Final = 0
 _DIRECTORY_ID_BITS: Final = 47

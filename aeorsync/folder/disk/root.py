@@ -50,7 +50,7 @@ from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import durable, mounts, openat2
-from aeorsync.runtime.disk.birth import birth_time_ns
+from aeorsync.runtime.disk.birth_time import birth_time_ns
 
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}

@@ -6,7 +6,7 @@ An inode number alone proves nothing, because file systems reuse it for the next
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
-from aeorsync.runtime.disk.birth import birth_time_ns
+from aeorsync.runtime.disk.birth_time import birth_time_ns
 
 
 def is_same_file(

@@ -24,7 +24,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.runtime.disk.birth import birth_time_ns
+from aeorsync.runtime.disk.birth_time import birth_time_ns
 from aeorsync.wire.blobs import CommitOrigin
 
 _MAX_DUPLICATES: Final = 100
