@@ -20,7 +20,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.search import database, kinds
-from aeorsync.search.follower import RETRY_DELAY_MS, IndexUpdater
+from aeorsync.search.index_updater import RETRY_DELAY_MS, IndexUpdater
 from aeorsync.search.worker import IndexerExitedError, IndexerProcess
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository

@@ -18,8 +18,8 @@ from aeorsync.search.finder import (
     SearchMatch,
     SearchQuery,
 )
-from aeorsync.search.follower import IndexUpdater
 from aeorsync.search.index import Index
+from aeorsync.search.index_updater import IndexUpdater
 from aeorsync.search.words import parse_query
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock

@@ -5,9 +5,9 @@ import random
 import pytest
 
 from aeorsync.core.paths import parse
-from aeorsync.search import follower
+from aeorsync.search import index_updater
 from aeorsync.search.database import Counts, full_text
-from aeorsync.search.follower import RETRY_DELAY_MS
+from aeorsync.search.index_updater import RETRY_DELAY_MS
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
@@ -22,7 +22,7 @@ def change(kept: Kept, operation: object) -> None:
 def test_tree_is_indexed_in_steps_and_then_tracked(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(follower, "PATHS_PER_STEP", 4)
+    monkeypatch.setattr(index_updater, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/a/{number}.txt", f"text {number}".encode())
     assert kept.follower.step()
@@ -51,7 +51,7 @@ def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
 
 
 def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(follower, "PATHS_PER_STEP", 4)
+    monkeypatch.setattr(index_updater, "PATHS_PER_STEP", 4)
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
     kept.follower.step()
@@ -168,7 +168,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = samples.pdf("text")
-    monkeypatch.setattr(follower.kinds, "MAX_FILE_BYTES", len(whole) - 1)
+    monkeypatch.setattr(index_updater.kinds, "MAX_FILE_BYTES", len(whole) - 1)
     kept.take_in({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
     assert kept.follower.counts == Counts(entries=3, texts=3, failed=2)
     assert kept.find("broken") == ["/broken.docx"]
@@ -178,7 +178,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
 def test_pdfs_are_read_once_their_library_is_there(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(follower.kinds, "unavailable_extractors", lambda: ["pdf"])
+    monkeypatch.setattr(index_updater.kinds, "unavailable_extractors", lambda: ["pdf"])
     kept.take_in({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
