@@ -21,7 +21,7 @@ from email.policy import Compat32
 from html import unescape
 from typing import Final
 
-from aeorsync.search.kinds import CAN_DETECT_CODE_PAGES
+from aeorsync.search.formats import CAN_DETECT_CODE_PAGES
 
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),

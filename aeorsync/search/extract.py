@@ -6,7 +6,7 @@ from io import BytesIO
 from typing import Final
 
 from aeorsync.search.decoding import decode, html_text, mail_text
-from aeorsync.search.kinds import MAX_PREFIX_BYTES, ExtractorKind
+from aeorsync.search.formats import MAX_PREFIX_BYTES, ExtractorKind
 from aeorsync.search.office import COMPOUND_SIGNATURE, office_text, old_office_text, rtf_text
 from aeorsync.search.words import normalize_text
 

@@ -14,7 +14,7 @@ import zstandard
 
 from aeorsync.search.database import Counts, ExtractionState, PendingText, full_text, open_writer
 from aeorsync.search.extract import read_text
-from aeorsync.search.kinds import KINDS, ExtractorKind, unavailable_extractors
+from aeorsync.search.formats import KINDS, ExtractorKind, unavailable_extractors
 from aeorsync.search.words import fold, name_tokens, separate_words
 
 HEAD_CHARS: Final = 2000

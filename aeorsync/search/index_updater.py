@@ -21,7 +21,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.search import kinds
+from aeorsync.search import formats
 from aeorsync.search.database import DUE_SLOW_RETRY, Counts, ExtractionState, PendingText
 from aeorsync.search.worker import CPU_LIMIT_S, IndexerExitedError, IndexerProcess
 from aeorsync.storage.content.files import FileReader, PeekingSource
@@ -175,18 +175,21 @@ class IndexUpdater:
         if version is None or kind is None or _text_hash(version, kind) != wanted.hash:
             if view.head.seq == seq:  # else the next step finds the change in the feed
                 self._postpone(wanted)
-        elif kind in kinds.unavailable_extractors():
+        elif kind in formats.unavailable_extractors():
             self._worker.call("fail", wanted.text, kind, ExtractionState.LIBRARY)
-        elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
-            self._worker.call("fail", wanted.text, f"over {kinds.MAX_FILE_BYTES // MIB} MiB")
+        elif (
+            version.content.size > formats.max_bytes(kind)
+            and kind not in formats.TRUNCATABLE_KINDS
+        ):
+            self._worker.call("fail", wanted.text, f"over {formats.MAX_FILE_BYTES // MIB} MiB")
         else:
             return self._send_to_indexer(wanted, kind, version.content)
         return 0
 
     def _send_to_indexer(
-        self, wanted: PendingText, kind: kinds.ExtractorKind, content: Content
+        self, wanted: PendingText, kind: formats.ExtractorKind, content: Content
     ) -> int:
-        size = min(content.size, kinds.max_bytes(kind))
+        size = min(content.size, formats.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
         work_s = (
             min(CPU_LIMIT_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
@@ -225,12 +228,12 @@ def _index_row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
     return key, b"" if kind is None else _text_hash(version, kind)
 
 
-def _kind_of(key: bytes, version: Version) -> kinds.ExtractorKind | None:
+def _kind_of(key: bytes, version: Version) -> formats.ExtractorKind | None:
     if version.kind != Kind.FILE or not version.content.size:
         return None
-    return kinds.extractor_for(key.rpartition(b"\0")[2].decode(), version.media_type)
+    return formats.extractor_for(key.rpartition(b"\0")[2].decode(), version.media_type)
 
 
-def _text_hash(version: Version, kind: kinds.ExtractorKind) -> bytes:
+def _text_hash(version: Version, kind: formats.ExtractorKind) -> bytes:
     """Return the key shared by files with identical text: content hash plus extractor kind."""
     return version.content.hash + kind.encode()

@@ -19,7 +19,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
-from aeorsync.search import database, kinds
+from aeorsync.search import database, formats
 from aeorsync.search.index_updater import RETRY_DELAY_MS, IndexUpdater
 from aeorsync.search.worker import IndexerExitedError, IndexerProcess
 from aeorsync.storage.commit.writer import Committed
@@ -180,8 +180,8 @@ class SearchService:
             unread=counts.failed,
             failures=failures or [],
             missing=[
-                *kinds.unavailable_extractors(),
-                *([] if kinds.CAN_DETECT_CODE_PAGES else ["old code pages"]),
+                *formats.unavailable_extractors(),
+                *([] if formats.CAN_DETECT_CODE_PAGES else ["old code pages"]),
             ],
             problem=self._problem,
         )

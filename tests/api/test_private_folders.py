@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from aeorsync.core.private import layout
-from aeorsync.search.kinds import extractor_for
+from aeorsync.search.formats import extractor_for
 from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK, Dav, dav

@@ -7,9 +7,9 @@ from zipfile import BadZipFile, ZipFile
 
 import pytest
 
-from aeorsync.search import decoding, kinds
+from aeorsync.search import decoding, formats
 from aeorsync.search.extract import MAX_TEXT, read_text
-from aeorsync.search.kinds import ExtractorKind, extractor_for
+from aeorsync.search.formats import ExtractorKind, extractor_for
 from tests.search import samples
 
 
@@ -161,9 +161,9 @@ def test_entity_expansion_is_limited() -> None:
 
 
 def test_kinds_with_missing_libraries_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert kinds.unavailable_extractors() == []
-    monkeypatch.setattr(kinds, "find_spec", lambda _: None)
-    assert kinds.unavailable_extractors() == ["pdf", "sheet"]
+    assert formats.unavailable_extractors() == []
+    monkeypatch.setattr(formats, "find_spec", lambda _: None)
+    assert formats.unavailable_extractors() == ["pdf", "sheet"]
 
 
 @pytest.mark.parametrize("name", ["report.doc", "report.rtf"])

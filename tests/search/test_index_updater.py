@@ -168,7 +168,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = samples.pdf("text")
-    monkeypatch.setattr(index_updater.kinds, "MAX_FILE_BYTES", len(whole) - 1)
+    monkeypatch.setattr(index_updater.formats, "MAX_FILE_BYTES", len(whole) - 1)
     kept.take_in({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
     assert kept.follower.counts == Counts(entries=3, texts=3, failed=2)
     assert kept.find("broken") == ["/broken.docx"]
@@ -178,7 +178,7 @@ def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
 def test_pdfs_are_read_once_their_library_is_there(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(index_updater.kinds, "unavailable_extractors", lambda: ["pdf"])
+    monkeypatch.setattr(index_updater.formats, "unavailable_extractors", lambda: ["pdf"])
     kept.take_in({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
