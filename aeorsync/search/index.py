@@ -1,4 +1,4 @@
-"""Writes the search index. Runs in a separate process (`search.process`).
+"""Writes the search index. Runs in a separate process (`service.process`).
 
 Each call is one small transaction. The follower's position is committed together with the data, so
 a lost call is repeated.

@@ -2,7 +2,7 @@
 
 The indexer does the slow and risky work: writing the index and extracting text. It runs at low
 priority, with a tenth of the CPU share of other programs. If a file makes it crash, hang or exceed
-its memory limit, the node restarts it (`search.worker`), and only that file's content is
+its memory limit, the node restarts it (`service.worker`), and only that file's content is
 unsearchable.
 
     request   length (u32)  msgpack [name of a method of Index, [argument, ...], seconds]
@@ -31,7 +31,7 @@ MEMORY_LIMIT: Final = GIB
 NICE: Final = 10
 """Gives a tenth of the CPU share of other programs. The lowest priority would starve the indexer
 on a busy machine, where users also search. While clients write, the node rarely calls the indexer
-anyway (`search.search.BUSY_PAUSE_FACTOR`)."""
+anyway (`service.search.BUSY_PAUSE_FACTOR`)."""
 
 
 def main() -> None:

@@ -36,7 +36,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
-from aeorsync.search.search import SearchService
+from aeorsync.search.service import SearchService
 from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder

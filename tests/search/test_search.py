@@ -12,9 +12,9 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.search import search
+from aeorsync.search import service
 from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
-from aeorsync.search.search import SearchService
+from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
@@ -32,8 +32,8 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
         found.append(seconds)
         await real(0)
 
-    monkeypatch.setattr(search.asyncio, "sleep", sleep)
-    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service.asyncio, "sleep", sleep)
+    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
     return found
 
 
@@ -64,8 +64,8 @@ async def test_indexing_pauses_only_under_heavy_write_load(
 async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
-    monkeypatch.setattr(search, "_IDLE_TIMEOUT_S", 0.05)
-    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service, "_IDLE_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
     ended = threading.Event()
     monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
     found = made(kept, tmp_path)
@@ -111,7 +111,7 @@ async def test_failed_indexer_raises_instead_of_returning_no_results(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        search, "FIRST_SEARCH_TIMEOUT_S", 60
+        service, "FIRST_SEARCH_TIMEOUT_S", 60
     )  # however long its process takes to fail
     put(kept.repository, "/a.txt", b"x")
     found = made(kept, tmp_path / "missing")

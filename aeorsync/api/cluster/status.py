@@ -11,7 +11,7 @@ from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.runtime import blocking
-from aeorsync.search.search import SearchState
+from aeorsync.search.service import SearchState
 from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.records.exposed_keys import ExposedKey
 

@@ -34,7 +34,7 @@ from aeorsync.search.finder import (
     SearchQuery,
 )
 from aeorsync.search.ranking import Snippet
-from aeorsync.search.search import SearchService
+from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View

@@ -45,7 +45,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
-from aeorsync.search.search import SearchService
+from aeorsync.search.service import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered

@@ -25,7 +25,7 @@ from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.runtime.clock import WallClock
-from aeorsync.search.search import SearchState
+from aeorsync.search.service import SearchState
 from aeorsync.storage.records.sync_history import DIRECTIONS, STATUSES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoreSizes

@@ -22,7 +22,7 @@ from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.sync_stats import CycleTotals as CycleSums
 from aeorsync.cluster.placement.rebalancer import NO_MOVES, Moves
 from aeorsync.runtime.clock import WallClock
-from aeorsync.search.search import SearchState
+from aeorsync.search.service import SearchState
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.sync_history import Direction
 from aeorsync.storage.repository import Repository

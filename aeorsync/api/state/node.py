@@ -31,7 +31,7 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.remote.forwarding import Forwarder
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.search.search import SearchService
+from aeorsync.search.service import SearchService
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.public_links import LinkUse

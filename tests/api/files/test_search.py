@@ -9,8 +9,8 @@ from uuid import uuid4
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.search import finder, search
-from aeorsync.search.search import SearchService
+from aeorsync.search import finder, service
+from aeorsync.search.service import SearchService
 from tests.api.asking import put
 from tests.api.conftest import Browser, running
 from tests.search.conftest import OwnWorker
@@ -46,10 +46,10 @@ class Searcher(Browser):
 
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(search, "IndexerProcess", OwnWorker)
-    monkeypatch.setattr(search, "CATCH_UP_TIMEOUT_S", 20.0)
-    monkeypatch.setattr(search, "FIRST_SEARCH_TIMEOUT_S", 20.0)
-    monkeypatch.setattr(search, "BUSY_PAUSE_FACTOR", 0.0)
+    monkeypatch.setattr(service, "IndexerProcess", OwnWorker)
+    monkeypatch.setattr(service, "CATCH_UP_TIMEOUT_S", 20.0)
+    monkeypatch.setattr(service, "FIRST_SEARCH_TIMEOUT_S", 20.0)
+    monkeypatch.setattr(service, "BUSY_PAUSE_FACTOR", 0.0)
 
 
 @pytest.fixture
