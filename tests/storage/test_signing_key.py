@@ -60,7 +60,7 @@ def test_imported_files_have_no_key_yet(node, tmp_path):
 def test_legacy_data_adopts_its_key_and_never_gets_a_new_one(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
     node.set_note("cron", "gc", b"")  # all that the first release left of an identity file
-    with pytest.raises(StartupError, match="is gone; nothing was changed"):
+    with pytest.raises(StartupError, match="is missing; nothing was changed"):
         load_or_create_key(folder, node)
     assert not folder.has_key
     folder.save_signing_key(keys[0])
@@ -94,7 +94,7 @@ def settings(file):
 def test_identity_file_is_created_only_for_new_data(tmp_path, keys):
     file, old = tmp_path / "identity", memory_repository()
     bind_key(old, keys[0], FILE)
-    with pytest.raises(StartupError, match="see that this is mounted") as refused:
+    with pytest.raises(StartupError, match="check that the volume is mounted") as refused:
         load_or_create_identity(settings(file), old)
     assert refused.value.exit_code == 5
     assert list(tmp_path.iterdir()) == []

@@ -144,11 +144,11 @@ REFUSED = {
     "rename onto itself": (BadRequestError, "the same", rename, "/d", "/d"),
     "rename below a file": (ConflictError, "not a folder", rename, "/d", "/other/x"),
     "rename too far down": (BadRequestError, "longer than", rename, "/d", LONG),
-    "rename over its folder": (BadRequestError, "that it is in", RENAME_OVER, "/d/a", "/d"),
+    "rename over its folder": (BadRequestError, "contains it", RENAME_OVER, "/d/a", "/d"),
     "copy of nothing": (NotFoundError, "/none", copy, "/none", "/d"),
     "copy into itself": (BadRequestError, "itself", copy, "/d", "/d"),
     "copy too far down": (BadRequestError, "longer than", copy, "/d", LONG),
-    "copy over its folder": (BadRequestError, "that it is in", COPY_OVER, "/d/a", "/d"),
+    "copy over its folder": (BadRequestError, "contains it", COPY_OVER, "/d/a", "/d"),
     "restore of nothing": (NotFoundError, "nothing was deleted", undelete, "/none"),
     "restore of what is live": (ConflictError, "exists", undelete, "/other"),
     **{

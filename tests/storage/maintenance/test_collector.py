@@ -227,7 +227,7 @@ def test_deleted_file_is_restorable_until_deleted_files_are_collected(
     assert get(node, "/a") == noise(100_000)
     remove(node, "/a")
     assert collect(node, clock, deleted=True).freed_bytes > 100_000
-    with pytest.raises(UnavailableError, match="collected as garbage"):
+    with pytest.raises(UnavailableError, match="garbage-collected"):
         do(node, undelete, "/a")
 
 
@@ -347,7 +347,7 @@ def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
     upload.feed(GARBAGE)
     file = FileState(upload.finish(), "text/plain")
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1
-    with pytest.raises(UnavailableError, match="send them again"):
+    with pytest.raises(UnavailableError, match="upload it again"):
         do(node, put_file, "/a", file)
     assert get(node, "/a") is None
     put(node, "/a", GARBAGE)
@@ -367,7 +367,7 @@ def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
 
     before_first(node, "sweep", upload, lambda _, chunks, *__: chunks)
     assert collect(node, clock, 2 * GRACE_MS).chunks == 1
-    with pytest.raises(UnavailableError, match="send them again"):
+    with pytest.raises(UnavailableError, match="upload it again"):
         do(node, put_file, "/a", begun[0])
 
 
@@ -454,7 +454,7 @@ def test_writers_and_readers_meet_no_failure_while_collections_run(
             try:
                 put(node, f"/w{who}/f{done % 5}", bodies[(done * 7 + who) % len(bodies)])
             except UnavailableError as error:
-                assert "send them again" in error.message  # noqa: PT017
+                assert "upload it again" in error.message  # noqa: PT017
 
     def read() -> None:
         while not stop.wait(0.001):

@@ -239,7 +239,7 @@ def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
     pull(here, there)
     assert get(here, PATH) is None
     assert not carry_out(here, clock)
-    assert left(here) == [{1: "the snapshots are being written anew"}]
+    assert left(here) == [{1: "the snapshots are being rewritten"}]
     if is_gone:
         clock.now += HELP_MS
     else:

@@ -181,7 +181,7 @@ def test_a_file_that_cannot_be_read_is_set_aside_and_a_new_one_begun(
             row = note(ledger)
         with opened(path) as again:
             assert (numbers(again), is_set_aside(path)) == ([row], True)
-    assert "ledger: begun anew" in "".join(capsys.readouterr())
+    assert "sync history: the damaged file was replaced" in "".join(capsys.readouterr())
 
 
 def test_damage_that_shows_while_running_loses_rows_and_nothing_else(path: Path) -> None:

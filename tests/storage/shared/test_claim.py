@@ -42,7 +42,7 @@ def test_process_with_the_wrong_bucket_folder_does_not_start(
     place: Place, chunks: list[StoredChunk]
 ) -> None:
     keep(place.start(), *chunks)
-    with pytest.raises(CorruptError, match="not the one that the node has"):
+    with pytest.raises(CorruptError, match="does not belong to the node"):
         place.start(bucket=(other := Bucket()))
     assert other.list().collect() == []
     place.start()
@@ -61,7 +61,7 @@ def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
     place: Place,
 ) -> None:
     place.start(place.schema())  # all of its data is in the database
-    with pytest.raises(CorruptError, match=r"of another node.*restore it here"):
+    with pytest.raises(CorruptError, match=r"of another node.*restore that database here"):
         place.open(node=8)
     assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
@@ -97,7 +97,7 @@ def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
     store.begin_run()
     where = SharedStoreLocation(place.conninfo, NOBODY, "bucket")
     with patch.object(opening, "connect", side_effect=[Bucket(), place.bucket]):
-        with pytest.raises(StartupError, match="not the one that the node has"):
+        with pytest.raises(StartupError, match="does not belong to the node"):
             opening.open_store(where, None)
         opening.open_store(where, None).close()
 

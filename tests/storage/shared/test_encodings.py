@@ -32,7 +32,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         put(node, "/Übung/Größe.txt", "naïve ☾".encode())
         node.set_note("links", "Büro", b"a peer")
         if "latin1" in conninfo:
-            with pytest.raises(BadRequestError, match="not made with UTF8"):
+            with pytest.raises(BadRequestError, match="encoding is not UTF8"):
                 node.set_note("links", "☾", b"far")
         else:
             node.set_note("links", "☾", notes.setdefault("☾", b"far"))

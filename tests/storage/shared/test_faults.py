@@ -142,7 +142,7 @@ def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
         if not is_sent:
             db.execute("SELECT 1")
 
-    told = "look whether it is there" if is_sent else "nothing was changed"
+    told = "check whether the change was applied" if is_sent else "nothing was changed"
     monkeypatch.setattr(database, "PATIENCE_S", 0)
     with pytest.raises(UnavailableError, match=told):
         store._postgres.write(work)
@@ -246,5 +246,5 @@ def test_rejected_query_is_distinguished_from_an_unreachable_database(place: Pla
     with pytest.raises(UnavailableError) as refused:
         store._postgres.rows("SELECT nothing FROM nowhere")
     assert refused.value.message == (
-        'the database refuses this: relation "nowhere" does not exist; nothing was changed'
+        'the database rejected the request: relation "nowhere" does not exist; nothing was changed'
     )

@@ -78,10 +78,10 @@ def test_proxy_404_or_a_wrong_bucket_does_not_mark_chunks_as_lost(
     save(world.start())
     repository = world.start()
     world.bucket.trouble = "hides"
-    with pytest.raises(UnavailableError, match="in front of the bucket"):
+    with pytest.raises(UnavailableError, match="responded instead of the bucket"):
         load(repository)
     world.bucket.trouble = "none"
-    with world.another_bucket(), pytest.raises(UnavailableError, match="may not be the right one"):
+    with world.another_bucket(), pytest.raises(UnavailableError, match="may be the wrong bucket"):
         load(repository)
     assert (load(repository), repository.damage.lost(9)) == (FILM, [])
 

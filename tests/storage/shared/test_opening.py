@@ -106,6 +106,6 @@ def test_missing_database_raises_a_retryable_error(
 ) -> None:
     monkeypatch.setattr(database, "PATIENCE_S", 0)
     place = SharedStoreLocation(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
-    with pytest.raises(UnavailableError, match="the database does not answer") as failed:
+    with pytest.raises(UnavailableError, match="the database does not respond") as failed:
         open_store(place, None)
     assert "\\n" not in failed.value.message

@@ -88,7 +88,7 @@ def _answer(status: str, code: str) -> str:
     [
         (GenericError, "403 Forbidden", "SignatureDoesNotMatch", r"refuses.*\(403 Forbidden, Sig"),
         (FileNotFoundError, "404 Not Found", "NoSuchBucket", "NoSuchBucket"),
-        (GenericError, "503 Slow Down", "SlowDown", "does not answer"),
+        (GenericError, "503 Slow Down", "SlowDown", "does not respond"),
     ],
 )
 def test_bucket_rejection_outage_and_missing_pack_are_distinguished(

@@ -104,7 +104,7 @@ def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place
             place.db.execute("SELECT 1 FROM turn FOR UPDATE")
             futures = [request(number) for number in (0, 1, 2, 1)]
         assert [future.result(20) for future in futures] == [None] * 4
-        with pytest.raises(StaleError, match="carried out just now"):
+        with pytest.raises(StaleError, match="has just been executed"):
             request(2).result(20)
     assert [len(call.args[0]) for call in answers.call_args_list] == [4, 1]
 

@@ -81,7 +81,7 @@ def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
 def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(0) as (url, got):
-        with pytest.raises(UnavailableError, match="does not answer"):
+        with pytest.raises(UnavailableError, match="does not respond"):
             calls(url).put("packs/1", BODY)
         assert got == []
 

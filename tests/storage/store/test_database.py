@@ -25,7 +25,7 @@ def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:
     ("code", "said"),
     [
         (sqlite3.SQLITE_IOERR_WRITE, "nothing was changed"),
-        (sqlite3.SQLITE_IOERR_FSYNC, "may be there after a restart"),
+        (sqlite3.SQLITE_IOERR_FSYNC, "may appear after a restart"),
     ],
     ids=["not written", "not confirmed"],
 )

@@ -190,7 +190,7 @@ def test_a_failed_fsync_is_never_followed_by_an_acknowledgement(
             commit_once(store)
         # The kernel has dropped the dirty pages, so the next fsync of that file would succeed.
         for call in (lambda: commit_once(store), lambda: store.put_chunks([B]), store.flush):
-            with pytest.raises(UnavailableError, match="tried again by itself"):
+            with pytest.raises(UnavailableError, match="will retry automatically"):
                 call()
         assert (store.head(), has_all(store, A)) == (HEAD, True)
 

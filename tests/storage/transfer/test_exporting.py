@@ -252,7 +252,7 @@ def test_newer_archive_format_is_distinguished_from_damage(
     with pytest.raises(BadRequestError, match="newer aeorsync"):
         import_archive(node, crafted(tmp_path / "x", version=2))
     (tmp_path / "y").write_bytes(b"PK\x03\x04" * 10)
-    with pytest.raises(BadRequestError, match="no export of aeorsync"):
+    with pytest.raises(BadRequestError, match="not an aeorsync export"):
         import_archive(node, tmp_path / "y")
     with pytest.raises(AeorError, match="cannot be read"):
         import_archive(node, tmp_path / "nowhere")
@@ -281,7 +281,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
     node.placement, asked = Keeps(), list[Collection[bytes]]()
     node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(
-        UnavailableError, match="/away/film cannot be exported: other nodes keep it"
+        UnavailableError, match="/away/film cannot be exported: only other nodes store it"
     ):
         write(node, tmp_path)  # a node that is stopped; this is no damage
     assert list(tmp_path.iterdir()) == []
@@ -307,7 +307,7 @@ def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
     put_with_manifest(other, "/away/film", BIG)
     node.placement = Keeps()
     node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
-    with pytest.raises(UnavailableError, match="other nodes keep it"):
+    with pytest.raises(UnavailableError, match="only other nodes store it"):
         write(node, tmp_path)
     (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
     import_archive(restored := memory_repository(), tmp_path / "all")

@@ -185,7 +185,7 @@ def test_repeated_move_keeps_the_used_copy_and_refuses_if_both_were_used(
         assert seen(node) == was
     with running(before) as node:
         put(node, "/new", b"new")
-    refuses_to_move(before, after, "both were used since")
+    refuses_to_move(before, after, "both copies were used since")
 
 
 def test_target_with_other_data_is_rejected(ends: tuple[Open, Open]) -> None:
@@ -193,18 +193,18 @@ def test_target_with_other_data_is_rejected(ends: tuple[Open, Open]) -> None:
     fill(before)
     with running(after) as node:
         put(node, "/mine", b"mine")
-    refuses_to_move(before, after, "another node has its data there")
+    refuses_to_move(before, after, "another node has its data at the target")
     with running(after) as node:
         assert files(node) == {"/mine": b"mine"}
 
 
 def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: Open) -> None:
-    refuses_to_move(shared, folder, "no node has its data there")
+    refuses_to_move(shared, folder, "no node has its data at the source")
     fill(shared)
     with closing(shared()) as source, closing(folder()) as target:
         work = Move(source, target)
         work.copy("there")
-        with running(shared), pytest.raises(BusyError, match="the node still runs"):
+        with running(shared), pytest.raises(BusyError, match="the node is still running"):
             work.finish()
         work.finish(lambda: GONE.write(source, "/data"))
     refuses(shared, "moved to /data; start it there")
