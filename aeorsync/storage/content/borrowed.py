@@ -1,8 +1,8 @@
 """Reads chunks from the store and from a cache of chunks borrowed from other nodes.
 
 In a folder with a limited number of copies, a node lacks the content of files that other nodes
-store. To send such a file to a client, the node borrows the chunks: it holds them in memory while
-they are read and never stores them. This is transparent to code that reads files.
+store. To send such a file to a client, the node borrows the chunks: it caches them in memory while
+they are read and never stores them. The cache is transparent to code that reads files.
 """
 
 import threading
