@@ -44,13 +44,13 @@ class TreeRetention:
     """
 
     def __init__(
-        self, store: Store, cache: NodeCache, reader: FileReader, again: Callable[[], object]
+        self, store: Store, cache: NodeCache, reader: FileReader, schedule_update: Callable[[], object]
     ) -> None:
-        """Start without a limit. ``again`` schedules `update` on the writer thread."""
+        """Start without a limit. ``schedule_update`` schedules `update` on the writer thread."""
         self._store = store
         self._cache = cache
         self._reader = reader
-        self._again = again
+        self._again = schedule_update
         self._named: frozenset[bytes] = frozenset()
 
     def keep_everything(self) -> None:
@@ -88,11 +88,11 @@ class TreeRetention:
             self.keep_everything()
             return
         trees = [*(one.trees for one in snapshots), *(one.trees for one in forks)]
-        noted = _WHOLE.all(self._store).keys()
+        recorded = _WHOLE.all(self._store).keys()
         self._named = frozenset(root for pair in trees for root in pair)
-        for name in noted - {root.hex() for root in self._named}:
+        for name in recorded - {root.hex() for root in self._named}:
             _WHOLE.at(name).remove(self._store)
-        are_whole = [self._check(pair, noted) for pair in trees]
+        are_whole = [self._check(pair, recorded) for pair in trees]
         if not trees:
             self._store.keep_until(None)
         elif all(are_whole):
@@ -118,8 +118,8 @@ class TreeRetention:
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 
-    def _check(self, trees: tuple[bytes, bytes], noted: AbstractSet[str]) -> bool:
-        fresh = [root for root in trees if root.hex() not in noted and root != EMPTY_ROOT]
+    def _check(self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]) -> bool:
+        fresh = [root for root in trees if root.hex() not in recorded and root != EMPTY_ROOT]
         if fresh and not self.is_whole(trees):
             return False
         for root in fresh:
