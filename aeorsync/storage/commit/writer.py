@@ -101,13 +101,13 @@ class KnowledgeTracker:
     def _read(self) -> Iterator[None]:
         """Lock the cached knowledge, reloading it if necessary."""
         with self._lock:
-            doubts = self._doubts
-            if self._answered != doubts:
+            generation = self._doubts
+            if self._answered != generation:
                 self._learnt = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
-                self._answered = doubts
+                self._answered = generation
             yield
 
     def known(self) -> dict[int, int]:
@@ -143,7 +143,7 @@ class Writer:
         cache: NodeCache,
         wall: WallClock,
         placement: Callable[[], ContentPlacement],
-        keeps_versions_s: Callable[[TreePath], int],
+        version_retention_s: Callable[[TreePath], int],
     ) -> None:
         self._store = store
         self.knowledge = KnowledgeTracker(store)
@@ -151,7 +151,7 @@ class Writer:
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
         self._bases = ConflictBases(self.sweep_guard.touch)
-        self._keeps_versions_s = keeps_versions_s
+        self._keeps_versions_s = version_retention_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.reusable_dots`
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
@@ -173,18 +173,18 @@ class Writer:
         # A new list, since the writer thread may be iterating over the old one.
         self._listeners = [*self._listeners, listener]
 
-    def follow(self, follower: Follower, *folders: TreePath) -> None:
-        """Call ``follower`` with each commit's changes to records in the given system folders.
+    def follow(self, watcher: Follower, *folders: TreePath) -> None:
+        """Call ``watcher`` with each commit's changes to records in the given system folders.
 
         Followers run before `listen` callbacks, so listeners see the current records. They also
         run before the commit's author gets a response. A follower must not block.
         """
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
-        self._followers = [*self._followers, (inside, follower)]
+        self._followers = [*self._followers, (inside, watcher)]
 
-    def follow_private_folders(self, follower: Follower) -> None:
-        """Call ``follower`` as `follow` does, when a private folder appears or disappears."""
-        self._store_followers = [*self._store_followers, follower]
+    def follow_private_folders(self, watcher: Follower) -> None:
+        """Call ``watcher`` as `follow` does, when a private folder appears or disappears."""
+        self._store_followers = [*self._store_followers, watcher]
 
     def submit(
         self, run: Callable[[Draft], T], by: Intent = NODE_INTENT, *, alone: bool = False
@@ -226,19 +226,19 @@ class Writer:
             try:
                 value = run(draft)
                 retain_replaced_versions(draft, self._keeps_versions_s)
-                apart: DetachedEdits | None = draft.detached_edits()
+                detached: DetachedEdits | None = draft.detached_edits()
             except AeorError:
                 self._free.append(draft.last_dot)
                 return run
 
         def operation(draft: Draft) -> T:
-            nonlocal apart
-            if apart is not None:
+            nonlocal detached
+            if detached is not None:
                 changed = self._changed_since(head, draft.view.head)
-                if changed is not None and draft.adopt_edits(apart, changed):
+                if changed is not None and draft.adopt_edits(detached, changed):
                     return value
-                self._free.append(apart.ended[-1])
-                apart = None  # permanently: another operation may reuse its incarnation
+                self._free.append(detached.ended[-1])
+                detached = None  # permanently: another operation may reuse its incarnation
             return run(draft)
 
         return operation
@@ -330,8 +330,8 @@ class Writer:
             return
         # If nothing changed, the state already existed, so the feed has it up to here.
         seq = self._store.head().seq
-        for witness in {one.by.observer for one in group if one.by.observer is not None}:
-            witness.note(seq)
+        for observer in {one.by.observer for one in group if one.by.observer is not None}:
+            observer.note(seq)
         for operation, (value, failure) in zip(group, results, strict=True):
             if failure is None:
                 operation.future.set_result(value)
@@ -375,12 +375,12 @@ class Writer:
             for change in system
             if not (is_history_key(change.key) or change.key.startswith(_DAV_READS))
         ]
-        for inside, follower in self._followers if records else ():
+        for inside, watcher in self._followers if records else ():
             if some := [change for change in records if change.key.startswith(inside)]:
-                _call_listener(follower, some)
+                _call_listener(watcher, some)
         if stores := [one for one in committed.changes if one.key.endswith(KDF_KEY_ENDING)]:
-            for follower in self._store_followers:
-                _call_listener(follower, stores)
+            for watcher in self._store_followers:
+                _call_listener(watcher, stores)
         for listener in self._listeners:
             _call_listener(listener, committed)
         self._notified_seq = committed.head.seq
@@ -394,11 +394,11 @@ class Writer:
         began = self._wall.monotonic()
         with self._cache.view() as view:
             head, draft = view.head, self._draft(view)
-            answers, before = dict[bytes, bytes](), self._answers_before(group)
-            results = [self._run_one(draft, operation, answers, before) for operation in group]
+            responses, before = dict[bytes, bytes](), self._answers_before(group)
+            results = [self._run_one(draft, operation, responses, before) for operation in group]
             commit = draft.commit(self._cache)
-        if answers:
-            commit = msgspec.structs.replace(commit or Commit(head, head), answers=answers)
+        if responses:
+            commit = msgspec.structs.replace(commit or Commit(head, head), answers=responses)
         if commit is None:
             self._store.flush()
             return results
@@ -428,7 +428,7 @@ class Writer:
         self,
         draft: Draft,
         operation: _Operation,
-        answers: dict[bytes, bytes],
+        responses: dict[bytes, bytes],
         before: dict[bytes, bytes],
     ) -> tuple[Any, Exception | None]:
         by = operation.by
@@ -443,7 +443,7 @@ class Writer:
             self._bases.retain_bases(draft)
             retain_replaced_versions(draft, self._keeps_versions_s)
             if by.stored_response is not None:
-                answers[by.stored_response.name] = by.stored_response.build_record(value)
+                responses[by.stored_response.name] = by.stored_response.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
             draft.undo_operation()
             return None, error
