@@ -58,17 +58,17 @@ class Upload:
     """
 
     def __init__(
-        self, store: Store, ended: Callable[[Content], None], take: Callable[[int], None]
+        self, store: Store, on_finished: Callable[[Content], None], reserve_space: Callable[[int], None]
     ) -> None:
         """Begin an upload.
 
-        ``ended`` is called with the finished content (see `storage.commit.sweep_guard`). ``take``
+        ``on_finished`` is called with the finished content (see `storage.commit.sweep_guard`). ``reserve_space``
         is called with the size of new chunks before they are stored, and raises if there is not
         enough disk space (see `storage.store.disk_space`).
         """
-        self._take = take
+        self._take = reserve_space
         self._store = store
-        self._ended = ended
+        self._ended = on_finished
         self._chunker = Chunker()
         self._whole = hasher()
         self._references = ReferenceListBuilder(self._add)
@@ -123,13 +123,13 @@ class Upload:
 def store_chunks(
     store: Store,
     chunks: Sequence[StoredChunk],
-    take: Callable[[int], None],
+    reserve_space: Callable[[int], None],
     *,
     compresses: bool = True,
 ) -> int:
     """Store the chunks that the store does not have yet, and return their number.
 
-    The caller has verified the chunks against their ids. For ``take``, see `Upload`. With
+    The caller has verified the chunks against their ids. For ``reserve_space``, see `Upload`. With
     ``compresses``, plain chunks are compressed if that makes them smaller. Otherwise each chunk is
     stored as given.
     """
@@ -140,7 +140,7 @@ def store_chunks(
         for chunk in chunks
         if chunk.id in fresh
     }
-    take(sum(len(chunk.data) for chunk in wanted.values()))
+    reserve_space(sum(len(chunk.data) for chunk in wanted.values()))
     store.put_chunks(list(wanted.values()), are_missing=True)
     return len(wanted)
 
