@@ -106,10 +106,10 @@ class Collector:
         self,
         repository: Repository,
         wall: WallClock,
-        give_up: Callable[[int], None] = lambda _: None,
+        close_old_views: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """``give_up`` closes the dispensable views of heads before a given ``seq``."""
-        self._give_up = give_up
+        """``close_old_views`` closes the dispensable views of heads before a given ``seq``."""
+        self._give_up = close_old_views
         self._repository = repository
         self._wall = wall
         self._made_s = wall.monotonic()
