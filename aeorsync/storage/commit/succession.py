@@ -101,11 +101,11 @@ class ArrivalRecorder:
 
     def _written_ms(self, version: Version) -> int:
         """Return the write time of a new version, which may reuse an earlier stamp."""
-        if version.deleted or self._is_fresh(version):
+        if version.deleted or self._has_new_stamp(version):
             return version.updated
         return self._draft.stamp_ms
 
-    def _is_fresh(self, version: Version) -> bool:
+    def _has_new_stamp(self, version: Version) -> bool:
         return version.stamp > self._draft.view.head.stamp
 
     def _find_inherited_arrival(
@@ -119,7 +119,7 @@ class ArrivalRecorder:
             return None
         if new.deleted:
             # A deletion restored into a conflict has its old stamp and supersedes nothing.
-            is_rewritten = len(after.versions) > 1 and not self._is_fresh(new)
+            is_rewritten = len(after.versions) > 1 and not self._has_new_stamp(new)
             return None if is_rewritten else self._find_earliest_arrival(key, before, old)
         if self._is_kept(key, old):
             return None  # that record ends where the new version begins
