@@ -152,9 +152,9 @@ class ArrivalRecorder:
         )
 
     def _find_recorded_arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
-        return self._stored.find(key, version.dot) or self._pending(key, version)
+        return self._stored.find(key, version.dot) or self._find_pending_arrival(key, version)
 
-    def _pending(self, key: bytes, version: Version) -> ArrivalTime | None:
+    def _find_pending_arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
         """Return the arrival recorded by an earlier operation of the same commit."""
         if not self._draft.operations:
             return None
