@@ -115,7 +115,7 @@ class Repository(PlainRepository):
         From then on, each commit checks that the chunks of its new files are still held; see
         `storage.commit.sweep_guard`.
         """
-        return self._writer.submit(lambda _: self._writer.sweep_guard.sweep(work), alone=True)
+        return self._writer.submit(lambda _: self._writer.sweep_guard.run_sweep(work), alone=True)
 
     # Reading
 

@@ -66,7 +66,7 @@ class SweepGuard:
 
         return ended
 
-    def sweep(self, work: Callable[[], T]) -> T:
+    def run_sweep(self, work: Callable[[], T]) -> T:
         """Run ``work``, which removes chunks, and check every operation from now on.
 
         No file is proven afterward, even if ``work`` failed. Neither is an upload that began
