@@ -50,7 +50,7 @@ class TreeRetention:
         self._store = store
         self._cache = cache
         self._reader = reader
-        self._again = schedule_update
+        self._schedule_update = schedule_update
         self._named: frozenset[bytes] = frozenset()
 
     def keep_everything(self) -> None:
@@ -63,7 +63,7 @@ class TreeRetention:
             try:
                 self.keep_everything()
             finally:
-                self._again()
+                self._schedule_update()
 
     def _changes_referenced_trees(self, row: Change) -> bool:
         """Whether a record was added or removed, or references other trees (after a purge).
@@ -106,7 +106,7 @@ class TreeRetention:
             LOST.at(root.hex()).write(self._store, value=True)
         for kind in (_WHOLE, COMPLETE):
             kind.at(root.hex()).remove(self._store)
-        self._again()
+        self._schedule_update()
 
     def is_whole(self, trees: tuple[bytes, bytes]) -> bool:
         """Whether every node of a live tree and of its tombstone tree is stored locally."""
