@@ -51,7 +51,7 @@ class TreeRetention:
         self._cache = cache
         self._reader = reader
         self._schedule_update = schedule_update
-        self._named: frozenset[bytes] = frozenset()
+        self._referenced_roots: frozenset[bytes] = frozenset()
 
     def keep_everything(self) -> None:
         """Keep every tree node until `update` has set the limit again."""
@@ -77,7 +77,7 @@ class TreeRetention:
         except AeorError:
             return True  # unknown, so retain everything
         trees = None if data is None else read_trees(row.key, data, self._reader.read)
-        return trees is None or not self._named.issuperset(trees)
+        return trees is None or not self._referenced_roots.issuperset(trees)
 
     def update(self, view: View) -> None:
         """Read all records, check whether their trees are complete, and set the limit."""
@@ -89,8 +89,8 @@ class TreeRetention:
             return
         trees = [*(one.trees for one in snapshots), *(one.trees for one in forks)]
         recorded = _WHOLE.all(self._store).keys()
-        self._named = frozenset(root for pair in trees for root in pair)
-        for name in recorded - {root.hex() for root in self._named}:
+        self._referenced_roots = frozenset(root for pair in trees for root in pair)
+        for name in recorded - {root.hex() for root in self._referenced_roots}:
             _WHOLE.at(name).remove(self._store)
         are_whole = [self._check(pair, recorded) for pair in trees]
         if not trees:
