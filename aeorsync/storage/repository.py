@@ -81,7 +81,7 @@ class Repository(PlainRepository):
             self._writer.close()
             raise
         # Methods delegated to components, and documented there.
-        self.retain_all_tree_nodes = self._retention.keep_everything
+        self.retain_all_tree_nodes = self._retention.retain_all_nodes
         self.mark_tree_damaged = self._retention.mark_damaged
         self.has_trees = self._retention.is_whole
         self.catch_up = self._writer.catch_up

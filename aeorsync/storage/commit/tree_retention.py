@@ -53,7 +53,7 @@ class TreeRetention:
         self._schedule_update = schedule_update
         self._referenced_roots: frozenset[bytes] = frozenset()
 
-    def keep_everything(self) -> None:
+    def retain_all_nodes(self) -> None:
         """Keep every tree node until `update` has set the limit again."""
         self._store.keep_until(EVERYTHING)
 
@@ -61,7 +61,7 @@ class TreeRetention:
         """Retain all nodes and schedule `update` if a commit changed the referenced trees."""
         if any(is_record_key(row.key) and self._changes_referenced_trees(row) for row in rows):
             try:
-                self.keep_everything()
+                self.retain_all_nodes()
             finally:
                 self._schedule_update()
 
@@ -85,7 +85,7 @@ class TreeRetention:
             snapshots, forks = read_every(view, self._reader.read)
         except CorruptError:
             # The trees of a damaged record are unknown until a peer sends the record again.
-            self.keep_everything()
+            self.retain_all_nodes()
             return
         trees = [*(one.trees for one in snapshots), *(one.trees for one in forks)]
         recorded = _WHOLE.all(self._store).keys()
@@ -98,7 +98,7 @@ class TreeRetention:
         elif all(are_whole):
             self._store.keep_until(view.head.seq)
         else:
-            self.keep_everything()
+            self.retain_all_nodes()
 
     def mark_damaged(self, root: bytes) -> None:
         """Mark a complete tree as damaged, so that it is checked and fetched again."""

@@ -287,7 +287,7 @@ def commit(
 
     def report(future: "Future[T]") -> None:
         if future.exception() is not None:
-            # The operation may have called `keep_everything` for a record that was not written.
+            # The operation may have called `retain_all_nodes` for a record that was not written.
             repository.recheck_trees()
 
     future = repository.commit(operation, by, alone=True)
