@@ -83,7 +83,7 @@ class Repository(PlainRepository):
         # Methods delegated to components, and documented there.
         self.retain_all_tree_nodes = self._retention.retain_all_nodes
         self.mark_tree_damaged = self._retention.mark_damaged
-        self.has_trees = self._retention.is_whole
+        self.has_trees = self._retention.has_all_nodes
         self.catch_up = self._writer.catch_up
         self.known_versions = self._writer.knowledge.known
         self.add_knowledge = self._writer.knowledge.learn

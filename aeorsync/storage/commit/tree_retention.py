@@ -108,7 +108,7 @@ class TreeRetention:
             kind.at(root.hex()).remove(self._store)
         self._schedule_update()
 
-    def is_whole(self, trees: tuple[bytes, bytes]) -> bool:
+    def has_all_nodes(self, trees: tuple[bytes, bytes]) -> bool:
         """Whether every node of a live tree and of its tombstone tree is stored locally."""
         with self._cache.view() as view:
             return all(
@@ -120,7 +120,7 @@ class TreeRetention:
 
     def _check(self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]) -> bool:
         fresh = [root for root in trees if root.hex() not in recorded and root != EMPTY_ROOT]
-        if fresh and not self.is_whole(trees):
+        if fresh and not self.has_all_nodes(trees):
             return False
         for root in fresh:
             _WHOLE.at(root.hex()).write(self._store, value=True)
