@@ -92,7 +92,7 @@ class TreeRetention:
         self._referenced_roots = frozenset(root for pair in trees for root in pair)
         for name in recorded - {root.hex() for root in self._referenced_roots}:
             _WHOLE.at(name).remove(self._store)
-        are_whole = [self._check(pair, recorded) for pair in trees]
+        are_whole = [self._check_trees_complete(pair, recorded) for pair in trees]
         if not trees:
             self._store.keep_until(None)
         elif all(are_whole):
@@ -118,7 +118,7 @@ class TreeRetention:
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 
-    def _check(self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]) -> bool:
+    def _check_trees_complete(self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]) -> bool:
         fresh = [root for root in trees if root.hex() not in recorded and root != EMPTY_ROOT]
         if fresh and not self.has_all_nodes(trees):
             return False
