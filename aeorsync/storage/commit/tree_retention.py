@@ -114,7 +114,7 @@ class TreeRetention:
             return all(
                 root == EMPTY_ROOT
                 or _WHOLE.at(root.hex()).read(self._store)
-                or self._walk(here, root)
+                or self._can_read_all_nodes(here, root)
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 
@@ -126,7 +126,7 @@ class TreeRetention:
             _WHOLE.at(root.hex()).write(self._store, value=True)
         return True
 
-    def _walk(self, here: bytes, root: bytes) -> bool:
+    def _can_read_all_nodes(self, here: bytes, root: bytes) -> bool:
         """Whether all nodes that a tree does not share with the current tree are readable."""
         stored = NodeCache(self._store, 0)  # the shared cache may hold nodes the store lost
         try:
