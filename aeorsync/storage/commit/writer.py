@@ -89,19 +89,19 @@ class KnowledgeTracker:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._lock = threading.Lock()
-        self._doubts, self._answered = 1, 0
+        self._generation, self._answered = 1, 0
         self._learnt: dict[int, int] = {}
         self._minted: dict[int, int] = {}
 
     def invalidate_cache(self) -> None:
         """Invalidate the cached local records, which another process may have written."""
-        self._doubts += 1
+        self._generation += 1
 
     @contextmanager
     def _read(self) -> Iterator[None]:
         """Lock the cached knowledge, reloading it if necessary."""
         with self._lock:
-            generation = self._doubts
+            generation = self._generation
             if self._answered != generation:
                 self._learnt = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
