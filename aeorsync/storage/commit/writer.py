@@ -89,7 +89,7 @@ class KnowledgeTracker:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._lock = threading.Lock()
-        self._generation, self._answered = 1, 0
+        self._generation, self._loaded_generation = 1, 0
         self._learnt: dict[int, int] = {}
         self._minted: dict[int, int] = {}
 
@@ -102,12 +102,12 @@ class KnowledgeTracker:
         """Lock the cached knowledge, reloading it if necessary."""
         with self._lock:
             generation = self._generation
-            if self._answered != generation:
+            if self._loaded_generation != generation:
                 self._learnt = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
-                self._answered = generation
+                self._loaded_generation = generation
             yield
 
     def known(self) -> dict[int, int]:
