@@ -90,7 +90,7 @@ class KnowledgeTracker:
         self._store = store
         self._lock = threading.Lock()
         self._generation, self._loaded_generation = 1, 0
-        self._learnt: dict[int, int] = {}
+        self._from_peers: dict[int, int] = {}
         self._minted: dict[int, int] = {}
 
     def invalidate_cache(self) -> None:
@@ -103,7 +103,7 @@ class KnowledgeTracker:
         with self._lock:
             generation = self._generation
             if self._loaded_generation != generation:
-                self._learnt = _LEARNT.read(self._store) or {}
+                self._from_peers = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
@@ -113,17 +113,17 @@ class KnowledgeTracker:
     def known(self) -> dict[int, int]:
         """Return all knowledge. A view opened afterward contains every version that it covers."""
         with self._read():
-            known = merge_knowledge(self._learnt, self._minted)
+            known = merge_knowledge(self._from_peers, self._minted)
         head = self._store.head()
         return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
     def learn(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge after all its entries have been applied; durable on return."""
         with self._read():
-            if not is_subset(theirs, self._learnt):
-                learnt = merge_knowledge(self._learnt, theirs)
+            if not is_subset(theirs, self._from_peers):
+                learnt = merge_knowledge(self._from_peers, theirs)
                 _LEARNT.write(self._store, learnt)
-                self._learnt = learnt
+                self._from_peers = learnt
 
     def end(self, dots: Iterable[Dot]) -> None:
         """Record the last dots of incarnations that have ended; durable on return."""
