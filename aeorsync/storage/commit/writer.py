@@ -91,7 +91,7 @@ class KnowledgeTracker:
         self._lock = threading.Lock()
         self._generation, self._loaded_generation = 1, 0
         self._from_peers: dict[int, int] = {}
-        self._minted: dict[int, int] = {}
+        self._ended: dict[int, int] = {}
 
     def invalidate_cache(self) -> None:
         """Invalidate the cached local records, which another process may have written."""
@@ -104,7 +104,7 @@ class KnowledgeTracker:
             generation = self._generation
             if self._loaded_generation != generation:
                 self._from_peers = _LEARNT.read(self._store) or {}
-                self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
+                self._ended = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
                 self._loaded_generation = generation
@@ -113,7 +113,7 @@ class KnowledgeTracker:
     def known(self) -> dict[int, int]:
         """Return all knowledge. A view opened afterward contains every version that it covers."""
         with self._read():
-            known = merge_knowledge(self._from_peers, self._minted)
+            known = merge_knowledge(self._from_peers, self._ended)
         head = self._store.head()
         return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
@@ -129,9 +129,9 @@ class KnowledgeTracker:
         """Record the last dots of incarnations that have ended; durable on return."""
         with self._read():
             for incarnation, n in dots:
-                if self._minted.get(incarnation, 0) < n:
+                if self._ended.get(incarnation, 0) < n:
                     _MINTED.at(f"{incarnation:x}").write(self._store, n)
-                    self._minted[incarnation] = n
+                    self._ended[incarnation] = n
 
 
 class Writer:
