@@ -98,7 +98,7 @@ class KnowledgeTracker:
         self._generation += 1
 
     @contextmanager
-    def _read(self) -> Iterator[None]:
+    def _locked_cache(self) -> Iterator[None]:
         """Lock the cached knowledge, reloading it if necessary."""
         with self._lock:
             generation = self._generation
@@ -112,14 +112,14 @@ class KnowledgeTracker:
 
     def known(self) -> dict[int, int]:
         """Return all knowledge. A view opened afterward contains every version that it covers."""
-        with self._read():
+        with self._locked_cache():
             known = merge_knowledge(self._from_peers, self._ended)
         head = self._store.head()
         return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
     def learn(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge after all its entries have been applied; durable on return."""
-        with self._read():
+        with self._locked_cache():
             if not is_subset(theirs, self._from_peers):
                 learnt = merge_knowledge(self._from_peers, theirs)
                 _LEARNT.write(self._store, learnt)
@@ -127,7 +127,7 @@ class KnowledgeTracker:
 
     def end(self, dots: Iterable[Dot]) -> None:
         """Record the last dots of incarnations that have ended; durable on return."""
-        with self._read():
+        with self._locked_cache():
             for incarnation, n in dots:
                 if self._ended.get(incarnation, 0) < n:
                     _MINTED.at(f"{incarnation:x}").write(self._store, n)
