@@ -85,7 +85,7 @@ class Repository(PlainRepository):
         self.mark_tree_damaged = self._retention.mark_damaged
         self.has_trees = self._retention.has_all_nodes
         self.catch_up = self._writer.catch_up
-        self.known_versions = self._writer.knowledge.known
+        self.known_versions = self._writer.knowledge.known_versions
         self.add_knowledge = self._writer.knowledge.learn
         self.references = self._reader.references
         self.plain_chunk = self._reader.chunk

@@ -110,7 +110,7 @@ class KnowledgeTracker:
                 self._loaded_generation = generation
             yield
 
-    def known(self) -> dict[int, int]:
+    def known_versions(self) -> dict[int, int]:
         """Return all knowledge. A view opened afterward contains every version that it covers."""
         with self._locked_cache():
             known = merge_knowledge(self._from_peers, self._ended)
