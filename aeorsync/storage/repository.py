@@ -86,7 +86,7 @@ class Repository(PlainRepository):
         self.has_trees = self._retention.has_all_nodes
         self.catch_up = self._writer.catch_up
         self.known_versions = self._writer.knowledge.known_versions
-        self.add_knowledge = self._writer.knowledge.learn
+        self.add_knowledge = self._writer.knowledge.add_knowledge
         self.references = self._reader.references
         self.plain_chunk = self._reader.chunk
         self.check_content = self._reader.check_content

@@ -117,7 +117,7 @@ class KnowledgeTracker:
         head = self._store.head()
         return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
-    def learn(self, theirs: Knowledge) -> None:
+    def add_knowledge(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge after all its entries have been applied; durable on return."""
         with self._locked_cache():
             if not is_subset(theirs, self._from_peers):
