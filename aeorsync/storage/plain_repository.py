@@ -51,7 +51,7 @@ class PlainRepository:
         self.commit = self._writer.submit
         self.dry_run = self._writer.dry_run
         self.run_detached = self._writer.run_apart
-        self.add_commit_listener = self._writer.listen
+        self.add_commit_listener = self._writer.add_commit_listener
         self.follow = self._writer.follow
         self.watch_private_folders = self._writer.follow_private_folders
 

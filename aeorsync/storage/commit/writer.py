@@ -168,7 +168,7 @@ class Writer:
         pool = threads.worker_pool()
         self._worker = pool.serve_queue("aeorsync-writer", self._serve, self._has_work)
 
-    def listen(self, listener: Callable[[Committed], None]) -> None:
+    def add_commit_listener(self, listener: Callable[[Committed], None]) -> None:
         """Call ``listener`` after each durable commit, one at a time; it must not block."""
         # A new list, since the writer thread may be iterating over the old one.
         self._listeners = [*self._listeners, listener]
@@ -176,7 +176,7 @@ class Writer:
     def follow(self, watcher: Follower, *folders: TreePath) -> None:
         """Call ``watcher`` with each commit's changes to records in the given system folders.
 
-        Followers run before `listen` callbacks, so listeners see the current records. They also
+        Followers run before `add_commit_listener` callbacks, so listeners see the current records. They also
         run before the commit's author gets a response. A follower must not block.
         """
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
