@@ -75,7 +75,7 @@ class Repository(PlainRepository):
             self.policies = Policies(self)
             self.placement = Placement(self, self.policies)
             self._retention = TreeRetention(store, self._cache, self._reader, self.recheck_trees)
-            self._writer.follow(self._retention.on_changes, SNAPSHOTS, FORKS)
+            self._writer.watch_records(self._retention.on_changes, SNAPSHOTS, FORKS)
             self.recheck_trees()
         except BaseException:
             self._writer.close()

@@ -173,7 +173,7 @@ class Writer:
         # A new list, since the writer thread may be iterating over the old one.
         self._listeners = [*self._listeners, listener]
 
-    def follow(self, watcher: Follower, *folders: TreePath) -> None:
+    def watch_records(self, watcher: Follower, *folders: TreePath) -> None:
         """Call ``watcher`` with each commit's changes to records in the given system folders.
 
         Followers run before `add_commit_listener` callbacks, so listeners see the current records. They also
@@ -183,7 +183,7 @@ class Writer:
         self._followers = [*self._followers, (inside, watcher)]
 
     def follow_private_folders(self, watcher: Follower) -> None:
-        """Call ``watcher`` as `follow` does, when a private folder appears or disappears."""
+        """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
         self._store_followers = [*self._store_followers, watcher]
 
     def submit(
