@@ -53,7 +53,7 @@ class PlainRepository:
         self.run_detached = self._writer.run_apart
         self.add_commit_listener = self._writer.add_commit_listener
         self.follow = self._writer.watch_records
-        self.watch_private_folders = self._writer.follow_private_folders
+        self.watch_private_folders = self._writer.watch_private_folders
 
     @property
     def store(self) -> Store:

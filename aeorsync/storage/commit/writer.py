@@ -182,7 +182,7 @@ class Writer:
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
         self._followers = [*self._followers, (inside, watcher)]
 
-    def follow_private_folders(self, watcher: Follower) -> None:
+    def watch_private_folders(self, watcher: Follower) -> None:
         """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
         self._store_followers = [*self._store_followers, watcher]
 
