@@ -156,7 +156,7 @@ class Writer:
         self._free: list[Dot] = []  # see `Draft.reusable_dots`
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
         self._listeners: list[Callable[[Committed], None]] = []
-        self._followers: list[tuple[tuple[bytes, ...], Follower]] = []
+        self._record_watchers: list[tuple[tuple[bytes, ...], Follower]] = []
         self._store_followers: list[Follower] = []
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
@@ -180,7 +180,7 @@ class Writer:
         run before the commit's author gets a response. A follower must not block.
         """
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
-        self._followers = [*self._followers, (inside, watcher)]
+        self._record_watchers = [*self._record_watchers, (inside, watcher)]
 
     def watch_private_folders(self, watcher: Follower) -> None:
         """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
@@ -375,7 +375,7 @@ class Writer:
             for change in system
             if not (is_history_key(change.key) or change.key.startswith(_DAV_READS))
         ]
-        for inside, watcher in self._followers if records else ():
+        for inside, watcher in self._record_watchers if records else ():
             if some := [change for change in records if change.key.startswith(inside)]:
                 _call_listener(watcher, some)
         if stores := [one for one in committed.changes if one.key.endswith(KDF_KEY_ENDING)]:
