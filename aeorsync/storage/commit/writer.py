@@ -157,7 +157,7 @@ class Writer:
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
         self._listeners: list[Callable[[Committed], None]] = []
         self._record_watchers: list[tuple[tuple[bytes, ...], Follower]] = []
-        self._store_followers: list[Follower] = []
+        self._private_folder_watchers: list[Follower] = []
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._notified_seq = store.head().seq
@@ -184,7 +184,7 @@ class Writer:
 
     def watch_private_folders(self, watcher: Follower) -> None:
         """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
-        self._store_followers = [*self._store_followers, watcher]
+        self._private_folder_watchers = [*self._private_folder_watchers, watcher]
 
     def submit(
         self, run: Callable[[Draft], T], by: Intent = NODE_INTENT, *, alone: bool = False
@@ -379,7 +379,7 @@ class Writer:
             if some := [change for change in records if change.key.startswith(inside)]:
                 _call_listener(watcher, some)
         if stores := [one for one in committed.changes if one.key.endswith(KDF_KEY_ENDING)]:
-            for watcher in self._store_followers:
+            for watcher in self._private_folder_watchers:
                 _call_listener(watcher, stores)
         for listener in self._listeners:
             _call_listener(listener, committed)
