@@ -50,7 +50,7 @@ class PlainRepository:
         # Methods delegated to the writer, and documented there.
         self.commit = self._writer.submit
         self.dry_run = self._writer.dry_run
-        self.run_detached = self._writer.run_apart
+        self.run_detached = self._writer.run_detached
         self.add_commit_listener = self._writer.add_commit_listener
         self.follow = self._writer.watch_records
         self.watch_private_folders = self._writer.watch_private_folders

@@ -207,7 +207,7 @@ class Writer:
         self._worker.call()
         return future
 
-    def run_apart(
+    def run_detached(
         self, run: Callable[[Draft], T], by: Intent = NODE_INTENT
     ) -> Callable[[Draft], T]:
         """Run a long operation outside the writer, and return an operation that adds its edits.
