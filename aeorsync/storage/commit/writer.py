@@ -166,7 +166,7 @@ class Writer:
         self._is_closed = False
         self._close_lock = threading.Lock()
         pool = threads.worker_pool()
-        self._worker = pool.serve_queue("aeorsync-writer", self._serve, self._has_work)
+        self._worker = pool.serve_queue("aeorsync-writer", self._commit_next_group, self._has_work)
 
     def add_commit_listener(self, listener: Callable[[Committed], None]) -> None:
         """Call ``listener`` after each durable commit, one at a time; it must not block."""
@@ -288,7 +288,7 @@ class Writer:
     def _has_work(self) -> bool:
         return self._next is not None or not self._queue.empty()
 
-    def _serve(self) -> bool:
+    def _commit_next_group(self) -> bool:
         """Commit one group of waiting operations; return False once the writer is closed."""
         self._next = self._next or self._queue.get()
         if self._next is None:
@@ -303,7 +303,7 @@ class Writer:
             while len(group) < _MAX_GROUP_SIZE:
                 operation, self._next = self._next or self._queue.get_nowait(), None
                 if operation is None:
-                    self._queue.put(None)  # for `_serve`
+                    self._queue.put(None)  # for `_commit_next_group`
                     break
                 if operation.is_alone and group:
                     self._next = operation
