@@ -221,7 +221,7 @@ class Writer:
         with suppress(IndexError):
             last = self._free.pop()  # before reading the head, which must contain its dots
         with self._cache.view() as view:
-            head, draft = view.head, self._draft(view)
+            head, draft = view.head, self._new_draft(view)
             draft.begin_detached(by.author, last)
             try:
                 value = run(draft)
@@ -253,7 +253,7 @@ class Writer:
         """Raise any error that an operation would raise now, but change nothing. Blocking."""
         self.catch_up()
         with self._cache.view() as view:
-            draft = self._draft(view)
+            draft = self._new_draft(view)
             draft.begin(by.author)
             run(draft)
             by.check(draft)
@@ -393,7 +393,7 @@ class Writer:
         """
         began = self._wall.monotonic()
         with self._cache.view() as view:
-            head, draft = view.head, self._draft(view)
+            head, draft = view.head, self._new_draft(view)
             responses, before = dict[bytes, bytes](), self._answers_before(group)
             results = [self._run_one(draft, operation, responses, before) for operation in group]
             commit = draft.commit(self._cache)
@@ -414,7 +414,7 @@ class Writer:
             self._notify(Committed(commit.after, tuple(commit.changes), seconds))
         return results
 
-    def _draft(self, view: View) -> Draft:
+    def _new_draft(self, view: View) -> Draft:
         return Draft(view, self._wall.now_ms(), self._store.own_incarnation)
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
