@@ -394,7 +394,7 @@ class Writer:
         began = self._wall.monotonic()
         with self._cache.view() as view:
             head, draft = view.head, self._new_draft(view)
-            responses, before = dict[bytes, bytes](), self._answers_before(group)
+            responses, before = dict[bytes, bytes](), self._load_stored_responses(group)
             results = [self._run_one(draft, operation, responses, before) for operation in group]
             commit = draft.commit(self._cache)
         if responses:
@@ -417,7 +417,7 @@ class Writer:
     def _new_draft(self, view: View) -> Draft:
         return Draft(view, self._wall.now_ms(), self._store.own_incarnation)
 
-    def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
+    def _load_stored_responses(self, group: list[_Operation]) -> dict[bytes, bytes]:
         """Return the responses that other processes may have stored since the first lookup."""
         names = [
             one.by.stored_response.name for one in group if one.by.stored_response is not None
