@@ -395,7 +395,7 @@ class Writer:
         with self._cache.view() as view:
             head, draft = view.head, self._new_draft(view)
             responses, before = dict[bytes, bytes](), self._load_stored_responses(group)
-            results = [self._run_one(draft, operation, responses, before) for operation in group]
+            results = [self._run_operation(draft, operation, responses, before) for operation in group]
             commit = draft.commit(self._cache)
         if responses:
             commit = msgspec.structs.replace(commit or Commit(head, head), answers=responses)
@@ -424,7 +424,7 @@ class Writer:
         ]
         return self._store.answers(names) if names and self._store.is_shared else {}
 
-    def _run_one(
+    def _run_operation(
         self,
         draft: Draft,
         operation: _Operation,
