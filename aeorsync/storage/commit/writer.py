@@ -151,7 +151,7 @@ class Writer:
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
         self._bases = ConflictBases(self.sweep_guard.touch)
-        self._keeps_versions_s = version_retention_s
+        self._version_retention_s = version_retention_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.reusable_dots`
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
@@ -225,7 +225,7 @@ class Writer:
             draft.begin_detached(by.author, last)
             try:
                 value = run(draft)
-                retain_replaced_versions(draft, self._keeps_versions_s)
+                retain_replaced_versions(draft, self._version_retention_s)
                 detached: DetachedEdits | None = draft.detached_edits()
             except AeorError:
                 self._free.append(draft.last_dot)
@@ -441,7 +441,7 @@ class Writer:
             self.sweep_guard.check(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.retain_bases(draft)
-            retain_replaced_versions(draft, self._keeps_versions_s)
+            retain_replaced_versions(draft, self._version_retention_s)
             if by.stored_response is not None:
                 responses[by.stored_response.name] = by.stored_response.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it
