@@ -55,7 +55,7 @@ class KnownHashes:
     # Content hash of a file that has just this one chunk, by the id of the chunk.
     singles: Mapping[bytes, bytes] = field(default_factory=dict)
     # Contents of files in the tree, by their depth and references.
-    twins: Mapping[tuple[int, bytes], Content] = field(default_factory=dict)
+    by_references: Mapping[tuple[int, bytes], Content] = field(default_factory=dict)
     # Chunks that this client may not use; they count as missing.
     denied: Collection[bytes] = frozenset()
 
@@ -98,7 +98,7 @@ def _compose(
     unread = {
         plan.chunks[0]
         for plan, (depth, refs, _) in zip(plans, drafts, strict=True)
-        if len(plan.chunks) == 1 and (depth, refs) not in known.twins
+        if len(plan.chunks) == 1 and (depth, refs) not in known.by_references
     }
     singles = reader.hashes(unread.difference(known.singles))
     known = replace(known, singles={**known.singles, **singles})
@@ -174,4 +174,4 @@ def _find_known_content(
         return Content(content_hash(b""), 0)
     if len(plan.chunks) == 1 and plan.chunks[0] in known.singles:
         return Content(known.singles[plan.chunks[0]], size, depth, refs)
-    return known.twins.get((depth, refs))
+    return known.by_references.get((depth, refs))
