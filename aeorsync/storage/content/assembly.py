@@ -53,7 +53,7 @@ class KnownHashes:
     """Hashes that are known already, so that no bytes are read for them."""
 
     # Content hash of a file that has just this one chunk, by the id of the chunk.
-    singles: Mapping[bytes, bytes] = field(default_factory=dict)
+    by_single_chunk: Mapping[bytes, bytes] = field(default_factory=dict)
     # Contents of files in the tree, by their depth and references.
     by_references: Mapping[tuple[int, bytes], Content] = field(default_factory=dict)
     # Chunks that this client may not use; they count as missing.
@@ -68,7 +68,7 @@ def compose(store: Store, plans: Sequence[FilePlan], known: KnownHashes) -> list
     """
     names = {name for plan in plans for name in plan.chunks}
     sizes = store.chunk_sizes(names.difference(known.denied))
-    contents = [_of_one_chunk(plan, sizes, known.singles) for plan in plans]
+    contents = [_of_one_chunk(plan, sizes, known.by_single_chunk) for plan in plans]
     rest = [plan for plan, content in zip(plans, contents, strict=True) if content is None]
     others = iter(_compose(store, rest, sizes, known))
     return [content or next(others) for content in contents]
@@ -100,8 +100,8 @@ def _compose(
         for plan, (depth, refs, _) in zip(plans, drafts, strict=True)
         if len(plan.chunks) == 1 and (depth, refs) not in known.by_references
     }
-    singles = reader.hashes(unread.difference(known.singles))
-    known = replace(known, singles={**known.singles, **singles})
+    singles = reader.hashes(unread.difference(known.by_single_chunk))
+    known = replace(known, by_single_chunk={**known.by_single_chunk, **singles})
     return [_content(reader, *pair, known) for pair in zip(plans, drafts, strict=True)]
 
 
@@ -172,6 +172,6 @@ def _find_known_content(
     depth, refs, size = draft
     if not refs:
         return Content(content_hash(b""), 0)
-    if len(plan.chunks) == 1 and plan.chunks[0] in known.singles:
-        return Content(known.singles[plan.chunks[0]], size, depth, refs)
+    if len(plan.chunks) == 1 and plan.chunks[0] in known.by_single_chunk:
+        return Content(known.by_single_chunk[plan.chunks[0]], size, depth, refs)
     return known.by_references.get((depth, refs))
