@@ -158,7 +158,7 @@ class App:
             return
         except Exception as raised:
             node = self._gate.node
-            lacks_packs = node is not None and node.repository.placement.has_lost
+            lacks_packs = node is not None and node.repository.placement.has_lost_packs
             error = problems.translate_error(raised, lacks_packs=lacks_packs)
             _log_unexpected_error(error, scope, sender)
             if error is not raised:

@@ -14,7 +14,7 @@ class Keeps:
     digest: str = "one"
     has_missing_content: bool = False
     is_leaving: bool = False
-    has_lost: bool = False
+    has_lost_packs: bool = False
     nodes: tuple[int, ...] = field(default=(2, 3))
 
     def keeps(self, key: bytes) -> bool:

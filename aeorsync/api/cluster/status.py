@@ -80,7 +80,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     await member.absence.recheck_clock()
     peers = await peer_states(node)
     names = await blocking.run(node.member.names)
-    has_lost = node.repository.placement.has_lost
+    has_lost = node.repository.placement.has_lost_packs
     return json_response(
         StatusReply(
             node_id=member.node_id,

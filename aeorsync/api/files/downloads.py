@@ -262,7 +262,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
 
 def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
     """Whether a version exists only in the history, so its data may be evicted. Blocking."""
-    if not node.is_current_tree or node.repository.placement.has_lost:
+    if not node.is_current_tree or node.repository.placement.has_lost_packs:
         return False
     with node.tree.view() as view:
         entry = view.live_entry(path)

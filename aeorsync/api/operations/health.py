@@ -35,6 +35,6 @@ async def ready(call: Call) -> Json[ReadyReply]:
     folder = None if call.node.repository.store.is_shared else call.node.folder
     if folder is not None and not await blocking.run(is_accessible, folder):
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
-    if call.node.repository.placement.has_lost:
+    if call.node.repository.placement.has_lost_packs:
         raise UnavailableError(f"not ready: {call.node.member.rebalancer.moves.recovery_message}")
     return json_response(ReadyReply())

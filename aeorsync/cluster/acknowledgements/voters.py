@@ -333,7 +333,7 @@ class OwnVote:
         if self._votes is None:
             stored = await blocking.run(JOINING.read, self._repository)
             self._votes, self._has_crashed = stored is None, stored == CRASHED
-        return self._votes and not self._repository.placement.has_lost
+        return self._votes and not self._repository.placement.has_lost_packs
 
     async def voting_status(self) -> Standing:
         """Return the voting status that this node reports to peers."""

@@ -40,7 +40,7 @@ class ContentPlacement(Protocol):
         """
 
     @property
-    def has_lost(self) -> bool:
+    def has_lost_packs(self) -> bool:
         """Whether this node was started without some of its packs, and may lack anything."""
 
     def keeps(self, key: bytes) -> bool:
@@ -62,7 +62,7 @@ class FullPlacement:
     is_limited = False
     digest = ""
     has_missing_content = False
-    has_lost = False
+    has_lost_packs = False
 
     def keeps(self, key: bytes) -> bool:
         """See `ContentPlacement`."""

@@ -59,8 +59,8 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self._owed = _OWED.read(repository)
-        self.has_lost = MISSING.read(repository) is not None  # see `ContentPlacement`
-        if self.has_lost:
+        self.has_lost_packs = MISSING.read(repository) is not None  # see `ContentPlacement`
+        if self.has_lost_packs:
             self.mark_content_missing()
         # The `digest` from when this node last had all its assigned content; empty if that was all
         # content. It is set to a different value once the placement has changed and content was
@@ -134,7 +134,7 @@ class Placement:
         if owed is not None and owed == self.owed:
             MISSING.remove(self._repository)
             _OWED.remove(self._repository)
-            self._owed, self.has_lost = None, False
+            self._owed, self.has_lost_packs = None, False
 
     def begin(self) -> tuple[str, str]:
         """Return `digest` and `whole_as` at the start of a scan for missing content."""
