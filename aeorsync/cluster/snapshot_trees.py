@@ -190,7 +190,7 @@ class SnapshotTreeFetcher:
                         if parse_key(key, allow_system=True) == ROOT:
                             raise BadRequestError("the root cannot be an entry")
                         versions = parse_entry(data).versions
-                        if self._repository.placement.keeps(key):
+                        if self._repository.placement.is_placed_here(key):
                             found += contents_of(versions)
         return list(dict.fromkeys(found))
 

@@ -17,11 +17,11 @@ class Keeps:
     has_lost_packs: bool = False
     nodes: tuple[int, ...] = field(default=(2, 3))
 
-    def keeps(self, key: bytes) -> bool:
+    def is_placed_here(self, key: bytes) -> bool:
         return not key.startswith(self.elsewhere)
 
     def is_limited_at(self, key: bytes) -> bool:
-        return not self.keeps(key)
+        return not self.is_placed_here(key)
 
     def holders(self, path: TreePath) -> tuple[int, ...]:
         del path

@@ -126,6 +126,6 @@ def _listed_contents(repository: Repository, files: Sequence[HeldFile]) -> set[C
     with repository.view() as view:
         for one in files:
             key, whole = to_key(parse(one.path)), parse_hash(one.content_hash)
-            if repository.placement.keeps(key):
+            if repository.placement.is_placed_here(key):
                 contents |= find_contents(view, key, whole, [view.entry(key)])
     return contents

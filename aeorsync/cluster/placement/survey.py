@@ -117,7 +117,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
             wanted = {
                 version.content: key
                 for key, data in entries
-                if placement.is_limited_at(key) and placement.keeps(key)
+                if placement.is_limited_at(key) and placement.is_placed_here(key)
                 for version in _versions_with_chunks(data)
                 if version.deleted
                 if version.updated
@@ -172,7 +172,7 @@ def _classify(
     ours: dict[Content, bytes] = {}
     theirs: dict[SurplusFile, None] = {}
     for key, data in entries:
-        belongs = placement.keeps(key)
+        belongs = placement.is_placed_here(key)
         if belongs and not find_missing:
             continue
         for version in _versions_with_chunks(data):

@@ -282,7 +282,7 @@ async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     # The same commit may have brought a policy by which files that were left out belong here.
     placement = context.repository.placement
     left_out = [item.key for item in news if item.elsewhere]
-    if left_out and await blocking.run(lambda: [*filter(placement.keeps, left_out)]):
+    if left_out and await blocking.run(lambda: [*filter(placement.is_placed_here, left_out)]):
         await blocking.await_result(
             context.repository.commit(lambda _: placement.mark_content_missing())
         )

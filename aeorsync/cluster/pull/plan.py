@@ -190,7 +190,7 @@ def _read_item(
     if repository.is_too_far_ahead(entry):
         raise BadRequestError("it was written in the future; check the clocks (NTP) of all nodes")
     news = _to_incoming(key, entry, ours, fresh)
-    if not news.contents or repository.placement.keeps(key):
+    if not news.contents or repository.placement.is_placed_here(key):
         return news
     return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, past=None)
 

@@ -125,7 +125,7 @@ class SweepGuard:
             # If the last limit was lifted, other nodes may not have all files yet.
             if placement.is_limited_at(key) or not is_limited:
                 replaced |= old.keys() - new
-            if placement.keeps(key):
+            if placement.is_placed_here(key):
                 named |= {one for one, is_live in new.items() if is_live and one not in old}
         for content in replaced:
             self.touch([content])

@@ -43,7 +43,7 @@ class ContentPlacement(Protocol):
     def has_lost_packs(self) -> bool:
         """Whether this node was started without some of its packs, and may lack anything."""
 
-    def keeps(self, key: bytes) -> bool:
+    def is_placed_here(self, key: bytes) -> bool:
         """Whether the content of the file with this tree key belongs here."""
 
     def is_limited_at(self, key: bytes) -> bool:
@@ -64,7 +64,7 @@ class FullPlacement:
     has_missing_content = False
     has_lost_packs = False
 
-    def keeps(self, key: bytes) -> bool:
+    def is_placed_here(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
         del key
         return True

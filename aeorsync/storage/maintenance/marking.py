@@ -121,7 +121,7 @@ class Marking:
                     self._add_entry(key, data)
 
     def _add_entry(self, key: bytes, data: bytes) -> None:
-        is_elsewhere = self._placement is not None and not self._placement.keeps(key)
+        is_elsewhere = self._placement is not None and not self._placement.is_placed_here(key)
         is_evictable = key.startswith(REPLACED) and key not in self._protected
         since = self._replaced_since if is_evictable else self._deleted_since
         for version in decode_entry(data).versions:

@@ -74,7 +74,7 @@ class Placement:
         """See `ContentPlacement`."""
         return self._policies.table.has_partial_replication
 
-    def keeps(self, key: bytes) -> bool:
+    def is_placed_here(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
         share = self.share(key)
         if share is None:

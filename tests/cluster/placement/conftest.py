@@ -29,12 +29,12 @@ class Story:
         self.run, self.writer = run, run.placed(0)
         await self.say(2)
         names = (parse(f"/d/{number}") for number in range(1000))
-        self.path = next(one for one in names if not self.writer.placement.keeps(to_key(one)))
+        self.path = next(one for one in names if not self.writer.placement.is_placed_here(to_key(one)))
         self.key = to_key(self.path)
         put(self.writer.repository, self.path, b"a film")
         await self.run.quiet()
         self.content = visible_versions(self.writer.entry(self.key)).winner.content
-        self.keepers = [node for node in self.run.up() if node.placement.keeps(self.key)]
+        self.keepers = [node for node in self.run.up() if node.placement.is_placed_here(self.key)]
         assert len(self.keepers) == 2
         assert all(node.holds(self.content) for node in (self.writer, *self.keepers))
 

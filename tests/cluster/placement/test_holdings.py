@@ -61,7 +61,7 @@ async def test_surplus_copy_stays_if_one_holder_lacks_the_file(
 async def test_surplus_copy_stays_if_there_are_fewer_holders_than_required(it: Story) -> None:
     await it.say(3, ("attic" if it.writer.id % 2 else "cellar",))
     await it.run.quiet()
-    assert not it.writer.placement.keeps(it.key)
+    assert not it.writer.placement.is_placed_here(it.key)
     assert not await it.drops()
 
 
@@ -106,7 +106,7 @@ async def test_confirmed_file_is_retained_for_a_while_despite_policy_changes(
     node = it.keepers[0]
     assert await it.asks(node)
     await it.say(2, ("attic" if node.id % 2 else "cellar",))
-    assert not node.placement.keeps(it.key)
+    assert not node.placement.is_placed_here(it.key)
     await it.run.quiet()
     assert not (await node.holdings.release()).has(it.key, it.content.hash)
     it.run.world.now += int(PROMISE_S * 1000) + 1
@@ -162,7 +162,7 @@ def test_swapping_placement_during_garbage_collection_loses_nothing(
         for path in files:
             put(one.repository, path, path.encode())
         await run.quiet()
-        assert [node.placement.keeps(to_key(files[0])) for node in (one, other)] == [False, True]
+        assert [node.placement.is_placed_here(to_key(files[0])) for node in (one, other)] == [False, True]
         run.later = [
             (left, ("say copies", 0, 1, [ZONES[1]])),
             (0, ("pull", 1, 0)),

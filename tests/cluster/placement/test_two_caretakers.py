@@ -41,7 +41,7 @@ class Sees(Keeps):
     """One process's view of file placement, with one copy required."""
 
     def share(self, key: bytes) -> Share | None:
-        return None if self.keeps(key) else Share(1, (), 0)
+        return None if self.is_placed_here(key) else Share(1, (), 0)
 
 
 async def _confirms(*_: object, **__: object) -> bytes:

@@ -475,7 +475,7 @@ class Placed(Small):
                 for version in entry.versions
                 if version.kind == Kind.FILE and version.content.size and not version.deleted
             ]
-            wanted = {content for key, content in files if node.placement.keeps(key)}
+            wanted = {content for key, content in files if node.placement.is_placed_here(key)}
             for key, content in files:
                 share, holders = node.placement.share(key), node.placement.holders(from_key(key))
                 copies = 1 if share is None else share.copies or 1
@@ -495,7 +495,7 @@ class Placed(Small):
             with node.repository.view() as view:
                 past = [*view.tombstones(system=True)]
             for key, data in past:
-                if not (node.placement.is_limited_at(key) and node.placement.keeps(key)):
+                if not (node.placement.is_limited_at(key) and node.placement.is_placed_here(key)):
                     continue
                 for content in self._files(decode_entry(data).versions):
                     if any(other.holds(content) for other in nodes):
