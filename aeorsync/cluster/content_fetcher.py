@@ -148,7 +148,7 @@ class ContentFetcher:
 
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
-        has_space = self._repository.chunk_source.room > _MIN_PREFETCH_SPACE
+        has_space = self._repository.chunk_source.available_bytes > _MIN_PREFETCH_SPACE
         unrequested = await self._find_unrequested_chunks(
             [*names, *ahead[:_PREFETCH_WINDOW]] if has_space else names
         )
@@ -177,7 +177,7 @@ class ContentFetcher:
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
             except TimeoutError:
                 return
-            if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
+            if borrowed.available_bytes <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
             self._start_chunk_fetch(
                 await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2])

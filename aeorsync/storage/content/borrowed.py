@@ -95,7 +95,7 @@ class BorrowedChunks:
         self._size = 0
 
     @property
-    def room(self) -> int:
+    def available_bytes(self) -> int:
         """The number of bytes that can be borrowed without evicting an unread chunk."""
         with self._lock:
             return MAX_BORROWED - sum(len(chunk.data) for chunk in self._unread.values())

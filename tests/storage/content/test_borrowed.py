@@ -36,7 +36,7 @@ def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPa
     assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[1].id, chunks[4].id]
     shelf.borrow(chunks[4:])
     assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[0].id, chunks[1].id]
-    assert shelf.room == 0
+    assert shelf.available_bytes == 0
 
 
 def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
