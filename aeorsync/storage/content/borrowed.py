@@ -123,14 +123,14 @@ class BorrowedChunks:
         if not self._size:
             return self._store.chunks(ids)
         with self._lock:
-            held = {name: chunk for name in ids if (chunk := self._take(name)) is not None}
+            held = {name: chunk for name in ids if (chunk := self._pop_chunk(name)) is not None}
             self._read |= held  # now the last to be evicted
         rest = [name for name in ids if name not in held]
         if rest:
             held.update((chunk.id, chunk) for chunk in self._store.chunks(rest))
         return [held[name] for name in ids if name in held]
 
-    def _take(self, name: bytes) -> StoredChunk | None:
+    def _pop_chunk(self, name: bytes) -> StoredChunk | None:
         """Remove and return a borrowed chunk. The caller holds the lock."""
         if name in self._awaited:
             self._awaited.pop(name).set_result(None)
@@ -148,7 +148,7 @@ class BorrowedChunks:
                     self._drop(next(iter(cache)))
 
     def _drop(self, name: bytes) -> None:
-        chunk = self._take(name)
+        chunk = self._pop_chunk(name)
         self._size -= 0 if chunk is None else len(chunk.data)
 
     def lacking(self, ids: Iterable[bytes]) -> list[bytes]:
