@@ -258,7 +258,7 @@ class ContentFetcher:
         async def take(whole: list[StoredChunk]) -> None:
             # The reader verifies them, and then sends them while they are in the CPU cache.
             lent = [chunk for chunk in whole if chunk.id not in kept]
-            borrowed.borrow(lent)
+            borrowed.cache_chunks(lent)
             came = [chunk.id for chunk in lent]
             if len(lent) < len(whole):
                 came += await blocking.run(self._store, [one for one in whole if one.id in kept])

@@ -136,7 +136,7 @@ class BorrowedChunks:
             self._awaited.pop(name).set_result(None)
         return self._unread.pop(name, None) or self._read.pop(name, None)
 
-    def borrow(self, chunks: Iterable[StoredChunk]) -> None:
+    def cache_chunks(self, chunks: Iterable[StoredChunk]) -> None:
         """Hold chunks from other nodes in memory for upcoming reads."""
         with self._lock:
             for chunk in chunks:

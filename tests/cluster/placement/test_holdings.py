@@ -42,7 +42,7 @@ def _damage(node: PlacedNode, content: Content) -> None:
 
 
 def _borrow(node: PlacedNode, content: Content) -> None:
-    node.repository.chunk_source.borrow([_lose(node, content)])
+    node.repository.chunk_source.cache_chunks([_lose(node, content)])
 
 
 def _cut_off(node: PlacedNode, content: Content) -> None:

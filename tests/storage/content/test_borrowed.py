@@ -22,7 +22,7 @@ def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
         next(node.read(content))
     needed = {*lost.value.chunks, *lost.value.ahead}
     assert lost.value.chunks < needed == {name for _, name, _ in other.references(content)}
-    node.chunk_source.borrow(other.stored_chunks([*needed]))
+    node.chunk_source.cache_chunks(other.stored_chunks([*needed]))
     assert (b"".join(node.read(content)), held(node), LOST.all(node)) == (body, set(), {})
 
 
@@ -30,11 +30,11 @@ def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(borrowed, "MAX_BORROWED", 30)
     shelf = memory_repository().chunk_source
     chunks = [StoredChunk(bytes([n]) * 32, 0, 10, b"x" * 10) for n in range(5)]
-    shelf.borrow(chunks[:3])
+    shelf.cache_chunks(chunks[:3])
     assert shelf.chunks([chunks[1].id]) == [chunks[1]]
-    shelf.borrow(chunks[3:4])
+    shelf.cache_chunks(chunks[3:4])
     assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[1].id, chunks[4].id]
-    shelf.borrow(chunks[4:])
+    shelf.cache_chunks(chunks[4:])
     assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[0].id, chunks[1].id]
     assert shelf.available_bytes == 0
 
@@ -44,7 +44,7 @@ def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
     reader.placement = Keeps()
     sound = StoredChunk(chunk_id(b"sound"), 0, 5, b"sound")
     damaged = StoredChunk(chunk_id(b"whole"), 0, 5, b"wrong")
-    reader.chunk_source.borrow([sound, damaged])
+    reader.chunk_source.cache_chunks([sound, damaged])
     reader.chunk_source.quarantine([sound.id, damaged.id])
     assert reader.chunk_source.lacking([sound.id, damaged.id]) == [damaged.id]
     assert reader.chunk_source.size == 5

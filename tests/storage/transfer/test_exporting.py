@@ -288,7 +288,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
 
     def borrow(names: Collection[bytes]) -> None:
         first, *rest = other.stored_chunks([*names])
-        node.chunk_source.borrow(
+        node.chunk_source.cache_chunks(
             [first if asked else StoredChunk(first.id, 0, 5, b"wrong"), *rest]
         )
         asked.append(names)
@@ -302,7 +302,7 @@ def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
     node: Repository, other: Repository, tmp_path: Path
 ) -> None:
     def borrow(names: Collection[bytes]) -> None:
-        node.chunk_source.borrow(other.stored_chunks([*names]))
+        node.chunk_source.cache_chunks(other.stored_chunks([*names]))
 
     put_with_manifest(other, "/away/film", BIG)
     node.placement = Keeps()
