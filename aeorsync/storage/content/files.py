@@ -66,7 +66,7 @@ class Upload:
         is called with the size of new chunks before they are stored, and raises if there is not
         enough disk space (see `storage.store.disk_space`).
         """
-        self._take = reserve_space
+        self._reserve_space = reserve_space
         self._store = store
         self._ended = on_finished
         self._chunker = Chunker()
@@ -117,7 +117,7 @@ class Upload:
             # Sending a small file is faster than first checking whether it is stored.
             self._store.put_chunks([pack(chunk.id, chunk.data) for chunk in waiting])
         else:
-            store_chunks(self._store, waiting, self._take)
+            store_chunks(self._store, waiting, self._reserve_space)
 
 
 def store_chunks(
