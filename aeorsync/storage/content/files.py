@@ -68,7 +68,7 @@ class Upload:
         """
         self._reserve_space = reserve_space
         self._store = store
-        self._ended = on_finished
+        self._on_finished = on_finished
         self._chunker = Chunker()
         self._whole = hasher()
         self._references = ReferenceListBuilder(self._add)
@@ -100,7 +100,7 @@ class Upload:
             # commit.
             self._store.flush()
         content = Content(self._whole.digest(), self.size, depth, refs)
-        self._ended(content)
+        self._on_finished(content)
         return content
 
     def _add_chunk(self, chunk: bytes | memoryview) -> None:
