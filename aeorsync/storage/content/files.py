@@ -71,7 +71,7 @@ class Upload:
         self._on_finished = on_finished
         self._chunker = Chunker()
         self._whole = hasher()
-        self._references = ReferenceListBuilder(self._add)
+        self._references = ReferenceListBuilder(self._buffer_chunk)
         self._waiting: list[StoredChunk] = []
         self.size = 0
 
@@ -105,10 +105,10 @@ class Upload:
 
     def _add_chunk(self, chunk: bytes | memoryview) -> None:
         name = chunk_id(chunk)
-        self._add(name, chunk)
+        self._buffer_chunk(name, chunk)
         self._references.add(name, len(chunk))
 
-    def _add(self, name: bytes, body: bytes | memoryview) -> None:
+    def _buffer_chunk(self, name: bytes, body: bytes | memoryview) -> None:
         self._waiting.append(StoredChunk(name, PLAIN, len(body), body))
 
     def _store_waiting(self) -> None:
