@@ -86,7 +86,7 @@ class Upload:
         for chunk in self._chunker.feed(data):
             self._add_chunk(chunk)
         if self._waiting:
-            self._store_waiting()
+            self._store_buffered_chunks()
 
     def finish(self) -> Content:
         """Store the last chunk and return the content. The next commit makes it durable."""
@@ -94,7 +94,7 @@ class Upload:
         if rest:
             self._add_chunk(rest)
         depth, refs = self._references.finish()
-        self._store_waiting()
+        self._store_buffered_chunks()
         if self._store.is_shared and self.size > _LARGE_FILE:
             # Flush now so that only this client waits for the bucket, not all writers at the
             # commit.
@@ -111,7 +111,7 @@ class Upload:
     def _buffer_chunk(self, name: bytes, body: bytes | memoryview) -> None:
         self._waiting.append(StoredChunk(name, PLAIN, len(body), body))
 
-    def _store_waiting(self) -> None:
+    def _store_buffered_chunks(self) -> None:
         waiting, self._waiting = self._waiting, []
         if self._store.is_shared and self.size <= _SMALL_FILE:
             # Sending a small file is faster than first checking whether it is stored.
