@@ -188,13 +188,13 @@ class FileReader:
             raise _lost_chunk_error([name])
         return self._unpack(found[0])
 
-    def piece(self, name: bytes) -> bytes:
+    def manifest_piece(self, name: bytes) -> bytes:
         """Return a manifest piece, for `core.chunks.manifest`."""
         return bytes(self.chunk(name))
 
     def references(self, content: Content) -> Iterator[tuple[int, bytes, int]]:
         """Yield (offset, id, size) of all data chunks of a file, in order."""
-        return data_references(content, self.piece)
+        return data_references(content, self.manifest_piece)
 
     def read(
         self, content: Content, start: int = 0, stop: int | None = None
@@ -272,7 +272,7 @@ class FileReader:
     ) -> Iterator[list[tuple[int, bytes, int]]]:
         """Return the references to a file range, in batches of about ``batch_bytes``."""
         return by_size(
-            data_references(content, self.piece, start, end), itemgetter(2), batch_bytes
+            data_references(content, self.manifest_piece, start, end), itemgetter(2), batch_bytes
         )
 
     def _unpack(self, chunk: StoredChunk) -> bytes | memoryview:
@@ -329,7 +329,7 @@ def lacking(
         if unknown:
             return {name: 0 for _, name, _ in pieces if name in unknown}, True
         level = dict.fromkeys(
-            (depth - 1, check_piece(reader.piece(name), size)) for depth, name, size in pieces
+            (depth - 1, check_piece(reader.manifest_piece(name), size)) for depth, name, size in pieces
         )
     unknown = missing(data)
     return {name: size for name, size in data.items() if name in unknown}, False

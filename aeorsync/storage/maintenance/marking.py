@@ -147,7 +147,7 @@ class Marking:
                 self.chunks.add(name)
                 if not depth or (piece := (depth, name, size)) in self._pieces or piece in read:
                     continue
-                waiting.append((depth - 1, check_piece(self._reader.piece(name), size)))
+                waiting.append((depth - 1, check_piece(self._reader.manifest_piece(name), size)))
                 read.add(piece)
         # Update only now: a missing piece ends the loop while other pieces' chunks are unmarked.
         self._pieces |= read
@@ -166,7 +166,7 @@ class Marking:
             for name, size in pairs:
                 self.chunks.add(name)
                 try:
-                    below = check_piece(self._reader.piece(name), size)
+                    below = check_piece(self._reader.manifest_piece(name), size)
                 except LostChunkError:
                     # If the manifest is absent, so are the chunks, unless the manifest was
                     # damaged.

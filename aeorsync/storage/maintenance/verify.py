@@ -339,7 +339,7 @@ class _VerificationRun:
         """Return the ids of a file's chunks, as far as its manifest can be read."""
         needed = {name for name, _ in references(content.refs)}
         with suppress(CorruptError):
-            needed.update(manifest_piece_ids(content, self._reader.piece))
+            needed.update(manifest_piece_ids(content, self._reader.manifest_piece))
         with suppress(CorruptError):
             needed.update(name for _, name, _ in self._reader.references(content))
         return needed
