@@ -162,7 +162,7 @@ def damaged(call: Browser, name: bytes, **changes: object) -> Any:
 
 def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: Browser) -> None:
     upload(call, *PARTS)
-    with patch.object(FileReader, "hash_of", side_effect=AssertionError("chunk by chunk")):
+    with patch.object(FileReader, "compute_hash", side_effect=AssertionError("chunk by chunk")):
         committed(call, file("/right", *PARTS))
     assert call.read("/right") == b"".join(PARTS)
     part = call("GET", "/files/right", headers={"Range": "bytes=99990-100009"})

@@ -157,7 +157,7 @@ def _content(
         try:
             if claimed_hash is not None and reader.matches_content_hash(found):
                 return found
-            found = Content(reader.hash_of(found), size, depth, refs)
+            found = Content(reader.compute_hash(found), size, depth, refs)
         except LostChunkError as error:
             raise missing_chunks_error(plan.path, sorted(error.chunks)) from error
     if claimed_hash not in (None, found.hash):

@@ -222,11 +222,11 @@ class FileReader:
 
         Raises `CorruptError` if they differ, or a chunk is missing or damaged.
         """
-        # `hash_of` checks each chunk, so it finds and quarantines the damaged one.
-        if not self.matches_content_hash(content) and self.hash_of(content) != content.hash:
+        # `compute_hash` checks each chunk, so it finds and quarantines the damaged one.
+        if not self.matches_content_hash(content) and self.compute_hash(content) != content.hash:
             raise CorruptError("the chunks of a file do not match its content hash")
 
-    def hash_of(self, content: Content) -> bytes:
+    def compute_hash(self, content: Content) -> bytes:
         """Compute the hash of a file's bytes, checking each chunk; ``content.hash`` is ignored."""
         whole = hasher()
         for data in self.read(content):
