@@ -100,7 +100,7 @@ def _compose(
         for plan, (depth, refs, _) in zip(plans, drafts, strict=True)
         if len(plan.chunks) == 1 and (depth, refs) not in known.by_references
     }
-    singles = reader.hashes(unread.difference(known.by_single_chunk))
+    singles = reader.single_chunk_hashes(unread.difference(known.by_single_chunk))
     known = replace(known, by_single_chunk={**known.by_single_chunk, **singles})
     return [_content(reader, *pair, known) for pair in zip(plans, drafts, strict=True)]
 

@@ -37,7 +37,7 @@ _LARGE_FILE = 1 << 20
 _SMALL_FILE = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
 _CHUNKS_PER_READ = 64
-"""Chunks read at a time by `FileReader.hashes`."""
+"""Chunks read at a time by `FileReader.single_chunk_hashes`."""
 KEEP_MS: Final = 7 * 24 * 3_600_000
 
 
@@ -233,7 +233,7 @@ class FileReader:
             whole.update(data)
         return whole.digest()
 
-    def hashes(self, names: Collection[bytes]) -> dict[bytes, bytes]:
+    def single_chunk_hashes(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the content hash of each chunk, as a file of its own, by the chunk's id.
 
         Missing and damaged chunks are left out. Reading `_CHUNKS_PER_READ` chunks at once takes a
