@@ -361,7 +361,7 @@ class LostChunks:
         """Whether a chunk was held here and then found damaged or missing."""
         return LOST.at(name.hex()).read(self._store) is not None
 
-    def lost(self, limit: int) -> list[bytes]:
+    def list_to_fetch(self, limit: int) -> list[bytes]:
         """Return up to ``limit`` chunks that are still to be fetched; clean up the list."""
         notes = LOST.all(self._store)
         if not notes:
