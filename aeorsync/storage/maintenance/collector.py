@@ -109,7 +109,7 @@ class Collector:
         close_old_views: Callable[[int], None] = lambda _: None,
     ) -> None:
         """``close_old_views`` closes the dispensable views of heads before a given ``seq``."""
-        self._give_up = close_old_views
+        self._close_old_views = close_old_views
         self._repository = repository
         self._wall = wall
         self._made_s = wall.monotonic()
@@ -170,7 +170,7 @@ class Collector:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
             criteria = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
             run = _CollectionRun(
-                self._repository, criteria, self._is_stopped, progress, check, self._give_up
+                self._repository, criteria, self._is_stopped, progress, check, self._close_old_views
             )
             if dry_run:
                 return run.dry_run_report()
