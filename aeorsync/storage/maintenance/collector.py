@@ -113,7 +113,7 @@ class Collector:
         self._repository = repository
         self._wall = wall
         self._made_s = wall.monotonic()
-        self._turn = threading.Lock()
+        self._run_lock = threading.Lock()
         self._is_stopped = threading.Event()
 
     def stop(self) -> None:
@@ -147,7 +147,7 @@ class Collector:
         current trees are damaged; nothing was swept) or `UnavailableError` (the node is stopping,
         or the disk failed; only garbage was swept).
         """
-        if not self._turn.acquire(blocking=False):
+        if not self._run_lock.acquire(blocking=False):
             raise BusyError("a garbage collection is already running; wait until it has finished")
         try:
             now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space
@@ -184,7 +184,7 @@ class Collector:
             _COLLECTED.write(self._repository, self._wall.now_ms())
             return found
         finally:
-            self._turn.release()
+            self._run_lock.release()
 
 
 @dataclass(frozen=True, slots=True)
