@@ -112,7 +112,7 @@ class Collector:
         self._close_old_views = close_old_views
         self._repository = repository
         self._wall = wall
-        self._made_s = wall.monotonic()
+        self._created_s = wall.monotonic()
         self._run_lock = threading.Lock()
         self._is_stopped = threading.Event()
 
@@ -157,7 +157,7 @@ class Collector:
                 garbage = SHORT_GARBAGE
             if disk_space.is_short or (deleted and not is_limited):
                 # Uploads that began before this process started cannot still be in progress.
-                ran_ms = int((self._wall.monotonic() - self._made_s) * 1000)
+                ran_ms = int((self._wall.monotonic() - self._created_s) * 1000)
                 before = now_ms - min(SHORT_MS, ran_ms)
             since = NEVER_MS if deleted else 0
             if deleted and is_limited:
