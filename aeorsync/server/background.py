@@ -286,7 +286,7 @@ async def _is_gc_overdue(node: Node, now_ms: int) -> bool:
     tried = [task.created_at for task in tasks if task.cron == GC_OVERDUE_SCHEDULE_ID]
     if any(task.is_open for task in tasks) or (tried and 0 <= now_ms - tried[0] < _HOUR_MS):
         return False  # a collection is waiting or running, or one was tried within the last hour
-    last_ms = await blocking.run(node.files.collector.last_ms)
+    last_ms = await blocking.run(node.files.collector.last_run_ms)
     # Use the absolute difference, in case the clock was far ahead at the last collection.
     return abs(now_ms - last_ms) >= node.gc_interval * _HOUR_MS
 

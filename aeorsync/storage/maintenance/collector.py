@@ -120,7 +120,7 @@ class Collector:
         """Ask a running collection to stop, and reject new collections."""
         self._is_stopped.set()
 
-    def last_ms(self) -> int:
+    def last_run_ms(self) -> int:
         """Return the end time of the last collection in Unix milliseconds, or 0 if none ran."""
         return _COLLECTED.read(self._repository) or 0
 
