@@ -205,7 +205,7 @@ class _CollectionRun:
     """One garbage collection. It ends early if ``stopped`` is set or ``check`` raises."""
 
     repository: Repository
-    terms: _GarbageCriteria
+    criteria: _GarbageCriteria
     stopped: threading.Event
     progress: Progress
     check: Callable[[], None]
@@ -221,12 +221,12 @@ class _CollectionRun:
             self._store,
             randomness.bits(64),
             self._check_stop,
-            deleted_since=self.terms.deleted_since,
-            replaced_since=self.terms.eviction.replaced_since,
-            protected=self.terms.eviction.protected,
+            deleted_since=self.criteria.deleted_since,
+            replaced_since=self.criteria.eviction.replaced_since,
+            protected=self.criteria.eviction.protected,
             placement=self.repository.placement,
-            released=self.terms.released,
-            is_fine=not self.terms.garbage,
+            released=self.criteria.released,
+            is_fine=not self.criteria.garbage,
         )
 
     @property
@@ -260,12 +260,12 @@ class _CollectionRun:
                 taken = self.repository.run_sweep(partial(self._sweep_chunks, dead)).result()
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
         self._check_stop()
-        if not self.terms.garbage:
+        if not self.criteria.garbage:
             self.repository.run_sweep(self._drop_replaced).result()
         self.progress("compacting", 0, 0)
         packs = self._compact()
         self._held_back = self._held_back or packs.held_back
-        if not self.terms.garbage and UNREAD.all(self._store):
+        if not self.criteria.garbage and UNREAD.all(self._store):
             self._held_back = self._held_back or _UNREAD
         self.repository.run_sweep(self._trim_feed).result()
         return self._report(packs, chunks, size, nodes)
@@ -275,7 +275,7 @@ class _CollectionRun:
             self._check_stop()  # must raise, or a purge would be marked complete too early
             return True
 
-        garbage, days = self.terms.garbage, self.terms.backup_days
+        garbage, days = self.criteria.garbage, self.criteria.backup_days
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
 
     def _report(
@@ -350,7 +350,7 @@ class _CollectionRun:
                 "remaining garbage"
             )
             return False
-        if not self.terms.released.holds_for(self.repository.placement.digest):
+        if not self.criteria.released.holds_for(self.repository.placement.digest):
             self._held_back = _CHANGES
             return False
         return self._marking.damage is None
@@ -385,8 +385,8 @@ class _CollectionRun:
             yield self._find_unused_chunks(rows)
 
     def _find_unused_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
-        marked, before = self._marking.chunks, self.terms.before
-        released = self._marking.released if self.terms.released else ()
+        marked, before = self._marking.chunks, self.criteria.before
+        released = self._marking.released if self.criteria.released else ()
         return [
             row
             for row in rows
@@ -397,9 +397,9 @@ class _CollectionRun:
         """In the writer thread: sweep those chunks that are still unused."""
         if not self._may_sweep():
             return []
-        dead, released = self._find_unused_chunks(rows), self.terms.released
+        dead, released = self._find_unused_chunks(rows), self.criteria.released
         # A client that was told a released chunk exists must upload it again to commit it.
-        before, permit = (NEVER_MS, released.permit) if released else (self.terms.before, b"")
+        before, permit = (NEVER_MS, released.permit) if released else (self.criteria.before, b"")
         if self._store.sweep((), [row.id for row in dead], before, permit):
             return dead
         self._held_back = _CHANGES
