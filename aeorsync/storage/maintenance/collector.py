@@ -304,11 +304,11 @@ class _CollectionRun:
     def _mark(self) -> None:
         self.progress("marking", 0, 0)
         self._store.flush()
-        self._catch_up()
+        self._mark_current_trees()
         self._began = self._marked.seq if self._marked is not None else 0
-        self._catch_up()
+        self._mark_current_trees()
 
-    def _catch_up(self) -> None:
+    def _mark_current_trees(self) -> None:
         """Mark everything that the current trees, snapshots and forks refer to."""
         with self.repository.view() as view:
             if view.head != self._marked:
@@ -343,7 +343,7 @@ class _CollectionRun:
 
     def _may_sweep(self) -> bool:
         """In the writer thread: mark the latest changes; return whether sweeping is allowed."""
-        self._catch_up()
+        self._mark_current_trees()
         if self._has_old_readers():
             self._held_back = (
                 "an older state is still being read; the next collection removes the "
