@@ -239,7 +239,7 @@ class _CollectionRun:
         self._mark()
         if self._marking.damage:
             return self._report(CompactionResult())
-        nodes = sum(len(names) for names in self._dead_nodes())
+        nodes = sum(len(names) for names in self._unused_node_batches())
         chunks = size = 0
         for dead in self._dead_chunks():
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
@@ -253,7 +253,7 @@ class _CollectionRun:
         self._mark()
         self._wait_for_old_readers()
         nodes = chunks = size = 0
-        for names in self._dead_nodes():
+        for names in self._unused_node_batches():
             nodes += self.repository.run_sweep(partial(self._sweep_nodes, names)).result()
         for dead in self._dead_chunks():
             if dead:
@@ -355,7 +355,7 @@ class _CollectionRun:
             return False
         return self._marking.damage is None
 
-    def _dead_nodes(self) -> Iterator[list[bytes]]:
+    def _unused_node_batches(self) -> Iterator[list[bytes]]:
         after = b""
         while names := self._store.node_names(after, _STEP):
             self._check_stop()
