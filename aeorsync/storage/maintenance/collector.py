@@ -360,10 +360,10 @@ class _CollectionRun:
         while names := self._store.node_names(after, _STEP):
             self._check_stop()
             after = names[-1]
-            if dead := self._dead_among(names):
+            if dead := self._find_unused_nodes(names):
                 yield dead
 
-    def _dead_among(self, names: list[bytes]) -> list[bytes]:
+    def _find_unused_nodes(self, names: list[bytes]) -> list[bytes]:
         # A later commit removes recently dropped nodes, once no view needs them.
         waiting = self.repository.dropped_nodes
         return [n for n in names if n not in self._marking.nodes and n not in waiting]
@@ -372,7 +372,7 @@ class _CollectionRun:
         """In the writer thread: sweep those nodes that are still unused."""
         if not self._may_sweep():
             return 0
-        dead = self._dead_among(names)
+        dead = self._find_unused_nodes(names)
         self._store.sweep(dead, (), 0)
         return len(dead)
 
