@@ -241,7 +241,7 @@ class _CollectionRun:
             return self._report(CompactionResult())
         nodes = sum(len(names) for names in self._unused_node_batches())
         chunks = size = 0
-        for dead in self._dead_chunks():
+        for dead in self._unused_chunk_batches():
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
         return self._report(self._compact(dry_run=True), chunks, size, nodes)
 
@@ -255,7 +255,7 @@ class _CollectionRun:
         nodes = chunks = size = 0
         for names in self._unused_node_batches():
             nodes += self.repository.run_sweep(partial(self._sweep_nodes, names)).result()
-        for dead in self._dead_chunks():
+        for dead in self._unused_chunk_batches():
             if dead:
                 taken = self.repository.run_sweep(partial(self._sweep_chunks, dead)).result()
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
@@ -376,7 +376,7 @@ class _CollectionRun:
         self._store.sweep(dead, (), 0)
         return len(dead)
 
-    def _dead_chunks(self) -> Iterator[list[ChunkRow]]:
+    def _unused_chunk_batches(self) -> Iterator[list[ChunkRow]]:
         after, done, total = b"", 0, self._store.sizes().chunks
         while rows := self._store.chunk_rows(after, _STEP):
             self._check_stop()
