@@ -261,7 +261,7 @@ class _CollectionRun:
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
         self._check_stop()
         if not self.criteria.garbage:
-            self.repository.run_sweep(self._drop_replaced).result()
+            self.repository.run_sweep(self._remove_dropped_nodes).result()
         self.progress("compacting", 0, 0)
         packs = self._compact()
         self._held_back = self._held_back or packs.held_back
@@ -405,7 +405,7 @@ class _CollectionRun:
         self._held_back = _CHANGES
         return []
 
-    def _drop_replaced(self) -> None:
+    def _remove_dropped_nodes(self) -> None:
         """In the writer thread: remove the tree nodes that the next commit would remove."""
         head = self._store.head()
         self._store.commit(Commit(head, head))
