@@ -121,7 +121,7 @@ class SweepGuard:
         for key, before, after in draft.edits():
             if is_history_key(key):
                 continue  # history adds no names, and thinned versions may be removed
-            old, new = _files(before), _files(after)
+            old, new = _file_contents(before), _file_contents(after)
             # If the last limit was lifted, other nodes may not have all files yet.
             if placement.is_limited_at(key) or not is_limited:
                 replaced |= old.keys() - new
@@ -133,7 +133,7 @@ class SweepGuard:
             placement.mark_content_missing()
 
 
-def _files(entry: Entry | None) -> dict[Content, bool]:
+def _file_contents(entry: Entry | None) -> dict[Content, bool]:
     """Return the files of an entry, and whether each is live."""
     versions = () if entry is None else entry.versions
     return {one.content: not one.deleted for one in versions if one.kind == Kind.FILE}
