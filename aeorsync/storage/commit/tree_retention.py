@@ -29,7 +29,7 @@ from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, re
 from aeorsync.storage.tree.views import NodeCache, View
 
 EVERYTHING = (1 << 63) - 1
-_WHOLE = Notes("whole trees", FLAG)
+_HAS_ALL_NODES = Notes("whole trees", FLAG)
 """Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
 COMPLETE = Notes("past trees", FLAG)
 """Roots of trees whose files are all stored locally too. See `cluster.snapshot_trees`."""
@@ -88,10 +88,10 @@ class TreeRetention:
             self.retain_all_nodes()
             return
         trees = [*(one.trees for one in snapshots), *(one.trees for one in forks)]
-        recorded = _WHOLE.all(self._store).keys()
+        recorded = _HAS_ALL_NODES.all(self._store).keys()
         self._referenced_roots = frozenset(root for pair in trees for root in pair)
         for name in recorded - {root.hex() for root in self._referenced_roots}:
-            _WHOLE.at(name).remove(self._store)
+            _HAS_ALL_NODES.at(name).remove(self._store)
         are_whole = [self._check_trees_complete(pair, recorded) for pair in trees]
         if not trees:
             self._store.keep_until(None)
@@ -104,7 +104,7 @@ class TreeRetention:
         """Mark a complete tree as damaged, so that it is checked and fetched again."""
         if COMPLETE.at(root.hex()).read(self._store):
             LOST.at(root.hex()).write(self._store, value=True)
-        for kind in (_WHOLE, COMPLETE):
+        for kind in (_HAS_ALL_NODES, COMPLETE):
             kind.at(root.hex()).remove(self._store)
         self._schedule_update()
 
@@ -113,7 +113,7 @@ class TreeRetention:
         with self._cache.view() as view:
             return all(
                 root == EMPTY_ROOT
-                or _WHOLE.at(root.hex()).read(self._store)
+                or _HAS_ALL_NODES.at(root.hex()).read(self._store)
                 or self._can_read_all_nodes(here, root)
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
@@ -123,7 +123,7 @@ class TreeRetention:
         if fresh and not self.has_all_nodes(trees):
             return False
         for root in fresh:
-            _WHOLE.at(root.hex()).write(self._store, value=True)
+            _HAS_ALL_NODES.at(root.hex()).write(self._store, value=True)
         return True
 
     def _can_read_all_nodes(self, here: bytes, root: bytes) -> bool:
