@@ -28,7 +28,7 @@ from aeorsync.storage.store.notes import FLAG, Notes
 from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, read_trees
 from aeorsync.storage.tree.views import NodeCache, View
 
-EVERYTHING = (1 << 63) - 1
+RETAIN_ALL_SEQ = (1 << 63) - 1
 _HAS_ALL_NODES = Notes("whole trees", FLAG)
 """Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
 COMPLETE = Notes("past trees", FLAG)
@@ -55,7 +55,7 @@ class TreeRetention:
 
     def retain_all_nodes(self) -> None:
         """Keep every tree node until `update` has set the limit again."""
-        self._store.keep_until(EVERYTHING)
+        self._store.keep_until(RETAIN_ALL_SEQ)
 
     def on_changes(self, rows: list[Change]) -> None:
         """Retain all nodes and schedule `update` if a commit changed the referenced trees."""

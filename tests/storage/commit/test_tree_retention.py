@@ -14,7 +14,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.tree_retention import EVERYTHING
+from aeorsync.storage.commit.tree_retention import RETAIN_ALL_SEQ
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
@@ -164,11 +164,11 @@ def test_all_tree_nodes_are_retained_if_the_records_cannot_be_read(node: Reposit
     snapshot(node, "s")
     node.recheck_trees().result(30)
     [new] = [row for row in node.changes(0, 100) if row.key.startswith(to_key(SNAPSHOTS) + b"\0")]
-    assert node.store._kept != EVERYTHING
+    assert node.store._kept != RETAIN_ALL_SEQ
     with patch.object(node.store, "node", side_effect=CorruptError("as if")):
         node._cache.clear()
         node._retention.on_changes([replace(new, was=new.now)])
-    assert node.store._kept == EVERYTHING
+    assert node.store._kept == RETAIN_ALL_SEQ
 
 
 def test_repaired_tree_node_is_retained_for_its_snapshot(tmp_path: Path) -> None:
