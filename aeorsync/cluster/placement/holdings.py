@@ -42,7 +42,7 @@ from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.commit.tree_retention import COMPLETE
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, ReleasedFiles
@@ -219,7 +219,7 @@ class Holdings:
 
     def complete_trees(self, trees: Sequence[str]) -> list[int]:
         """Return the indexes of the hex roots whose trees are complete on this node."""
-        known = set(COMPLETE.all(self.repository))
+        known = set(COMPLETE_TREES.all(self.repository))
         if not self._placement.has_missing_content:
             known.add(self.repository.head.root.hex())
         return [at for at, root in enumerate(trees) if root in known]

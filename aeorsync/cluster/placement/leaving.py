@@ -38,7 +38,7 @@ from aeorsync.errors import AeorError, ConflictError, QuorumError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.commit.tree_retention import COMPLETE
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.wire.holding import HoldingRequest
@@ -320,7 +320,7 @@ class Departure:
 
     def _snapshot_roots(self) -> list[str]:
         """Return the roots of all trees of snapshots and forks that this node has. Blocking."""
-        whole = COMPLETE.all(self._repository)
+        whole = COMPLETE_TREES.all(self._repository)
         return [root.hex() for root in kept_roots(self._repository) if root.hex() in whole]
 
     async def _node_has_trees(self, node: int, trees: list[str]) -> bool:

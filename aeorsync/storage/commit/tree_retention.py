@@ -31,7 +31,7 @@ from aeorsync.storage.tree.views import NodeCache, View
 RETAIN_ALL_SEQ = (1 << 63) - 1
 _HAS_ALL_NODES = Notes("whole trees", FLAG)
 """Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
-COMPLETE = Notes("past trees", FLAG)
+COMPLETE_TREES = Notes("past trees", FLAG)
 """Roots of trees whose files are all stored locally too. See `cluster.snapshot_trees`."""
 LOST = Notes("lost trees", FLAG)
 """Roots of trees that were complete but now have missing or damaged parts."""
@@ -102,9 +102,9 @@ class TreeRetention:
 
     def mark_damaged(self, root: bytes) -> None:
         """Mark a complete tree as damaged, so that it is checked and fetched again."""
-        if COMPLETE.at(root.hex()).read(self._store):
+        if COMPLETE_TREES.at(root.hex()).read(self._store):
             LOST.at(root.hex()).write(self._store, value=True)
-        for kind in (_HAS_ALL_NODES, COMPLETE):
+        for kind in (_HAS_ALL_NODES, COMPLETE_TREES):
             kind.at(root.hex()).remove(self._store)
         self._schedule_update()
 

@@ -42,7 +42,7 @@ from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.progress import Progress, ignore_progress
-from aeorsync.storage.commit.tree_retention import COMPLETE
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
     EvictionPlan,
@@ -317,7 +317,7 @@ class _CollectionRun:
                 self._absent = kept_roots(self.repository)
                 self._marked = view.head
         # The tree of a snapshot may arrive from a peer without a change of the head.
-        whole = COMPLETE.all(self.repository) if self._absent else {}
+        whole = COMPLETE_TREES.all(self.repository) if self._absent else {}
         for root, name in list(self._absent.items()):
             was_sound = self._marking.damage is None
             if self._marking.add_snapshot_tree(root, name):
