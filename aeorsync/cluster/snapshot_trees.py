@@ -24,7 +24,7 @@ from aeorsync.errors import AeorError, BadRequestError, CorruptError, Unavailabl
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, LOST
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 
@@ -112,7 +112,7 @@ class SnapshotTreeFetcher:
         roots = kept_roots(repository)
         whole = COMPLETE_TREES.all(repository).keys()
         named = {root.hex() for root in roots}
-        for kind in (COMPLETE_TREES, LOST):
+        for kind in (COMPLETE_TREES, DAMAGED_TREES):
             for text in kind.all(repository).keys() - named:
                 kind.at(text).remove(repository)
         return {root: name for root, name in roots.items() if root.hex() not in whole}
@@ -132,7 +132,7 @@ class SnapshotTreeFetcher:
 
     def _mark_complete(self, root: bytes) -> None:
         COMPLETE_TREES.at(root.hex()).write(self._repository, value=True)
-        LOST.at(root.hex()).remove(self._repository)
+        DAMAGED_TREES.at(root.hex()).remove(self._repository)
 
     async def _fetch_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> None:
         missing = set(

@@ -33,7 +33,7 @@ _HAS_ALL_NODES = Notes("whole trees", FLAG)
 """Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
 COMPLETE_TREES = Notes("past trees", FLAG)
 """Roots of trees whose files are all stored locally too. See `cluster.snapshot_trees`."""
-LOST = Notes("lost trees", FLAG)
+DAMAGED_TREES = Notes("lost trees", FLAG)
 """Roots of trees that were complete but now have missing or damaged parts."""
 
 
@@ -103,7 +103,7 @@ class TreeRetention:
     def mark_damaged(self, root: bytes) -> None:
         """Mark a complete tree as damaged, so that it is checked and fetched again."""
         if COMPLETE_TREES.at(root.hex()).read(self._store):
-            LOST.at(root.hex()).write(self._store, value=True)
+            DAMAGED_TREES.at(root.hex()).write(self._store, value=True)
         for kind in (_HAS_ALL_NODES, COMPLETE_TREES):
             kind.at(root.hex()).remove(self._store)
         self._schedule_update()

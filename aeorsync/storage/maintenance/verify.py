@@ -42,7 +42,7 @@ from aeorsync.core.versions import (
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
-from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, LOST
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.maintenance.marking import stored_node
 from aeorsync.storage.repository import Repository
@@ -137,7 +137,7 @@ class _VerificationRun:
         self._seen: set[bytes] = {EMPTY_ROOT}
         self._conflicts: set[bytes] = set()
         self._was_hidden = False
-        self._were_whole = {*COMPLETE_TREES.all(repository), *LOST.all(repository)}
+        self._were_whole = {*COMPLETE_TREES.all(repository), *DAMAGED_TREES.all(repository)}
         self._absent: set[bytes] | None = None
         """Missing parts of the tree being checked, or None if that tree must be complete."""
         self.found = VerificationResult()
