@@ -40,7 +40,7 @@ from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
 T = TypeVar("T")
-Follower: TypeAlias = Callable[[list[Change]], None]
+RecordWatcher: TypeAlias = Callable[[list[Change]], None]
 
 _MAX_GROUP_SIZE = 512
 """Maximum number of operations in one commit."""
@@ -156,8 +156,8 @@ class Writer:
         self._free: list[Dot] = []  # see `Draft.reusable_dots`
         self._next: _Operation | None = None  # taken from the queue, for a commit of its own
         self._listeners: list[Callable[[Committed], None]] = []
-        self._record_watchers: list[tuple[tuple[bytes, ...], Follower]] = []
-        self._private_folder_watchers: list[Follower] = []
+        self._record_watchers: list[tuple[tuple[bytes, ...], RecordWatcher]] = []
+        self._private_folder_watchers: list[RecordWatcher] = []
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._notified_seq = store.head().seq
@@ -173,7 +173,7 @@ class Writer:
         # A new list, since the writer thread may be iterating over the old one.
         self._listeners = [*self._listeners, listener]
 
-    def watch_records(self, watcher: Follower, *folders: TreePath) -> None:
+    def watch_records(self, watcher: RecordWatcher, *folders: TreePath) -> None:
         """Call ``watcher`` with each commit's changes to records in the given system folders.
 
         Followers run before `add_commit_listener` callbacks, so listeners see the current records. They also
@@ -182,7 +182,7 @@ class Writer:
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
         self._record_watchers = [*self._record_watchers, (inside, watcher)]
 
-    def watch_private_folders(self, watcher: Follower) -> None:
+    def watch_private_folders(self, watcher: RecordWatcher) -> None:
         """Call ``watcher`` as `watch_records` does, when a private folder appears or disappears."""
         self._private_folder_watchers = [*self._private_folder_watchers, watcher]
 
