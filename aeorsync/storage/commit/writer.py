@@ -49,7 +49,7 @@ _PAGE = 10_000
 _DAV_READS: Final = to_key(DAV_READS) + b"\0"
 """Prefix of records that change with each WebDAV write, and that no follower depends on."""
 _log = get_logger(__name__)
-_MINTED: Final = Notes("minted", msgpack_encoding(int))
+_ENDED_INCARNATIONS: Final = Notes("minted", msgpack_encoding(int))
 _LEARNT: Final = Note("knowledge", "seen", msgpack_encoding(dict[int, int]))
 
 
@@ -104,7 +104,7 @@ class KnowledgeTracker:
             generation = self._generation
             if self._loaded_generation != generation:
                 self._from_peers = _LEARNT.read(self._store) or {}
-                self._ended = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
+                self._ended = {int(name, 16): n for name, n in _ENDED_INCARNATIONS.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
                 self._loaded_generation = generation
@@ -130,7 +130,7 @@ class KnowledgeTracker:
         with self._locked_cache():
             for incarnation, n in dots:
                 if self._ended.get(incarnation, 0) < n:
-                    _MINTED.at(f"{incarnation:x}").write(self._store, n)
+                    _ENDED_INCARNATIONS.at(f"{incarnation:x}").write(self._store, n)
                     self._ended[incarnation] = n
 
 
