@@ -50,7 +50,7 @@ _DAV_READS: Final = to_key(DAV_READS) + b"\0"
 """Prefix of records that change with each WebDAV write, and that no follower depends on."""
 _log = get_logger(__name__)
 _ENDED_INCARNATIONS: Final = Notes("minted", msgpack_encoding(int))
-_LEARNT: Final = Note("knowledge", "seen", msgpack_encoding(dict[int, int]))
+_PEER_KNOWLEDGE: Final = Note("knowledge", "seen", msgpack_encoding(dict[int, int]))
 
 
 class Committed(msgspec.Struct, frozen=True):
@@ -103,7 +103,7 @@ class KnowledgeTracker:
         with self._lock:
             generation = self._generation
             if self._loaded_generation != generation:
-                self._from_peers = _LEARNT.read(self._store) or {}
+                self._from_peers = _PEER_KNOWLEDGE.read(self._store) or {}
                 self._ended = {int(name, 16): n for name, n in _ENDED_INCARNATIONS.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
@@ -122,7 +122,7 @@ class KnowledgeTracker:
         with self._locked_cache():
             if not is_subset(theirs, self._from_peers):
                 learnt = merge_knowledge(self._from_peers, theirs)
-                _LEARNT.write(self._store, learnt)
+                _PEER_KNOWLEDGE.write(self._store, learnt)
                 self._from_peers = learnt
 
     def end(self, dots: Iterable[Dot]) -> None:
