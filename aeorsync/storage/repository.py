@@ -19,7 +19,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
-from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, compose
+from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, assemble_files
 from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement
@@ -207,7 +207,7 @@ class Repository(PlainRepository):
         file.
         """
         ended = self._writer.sweep_guard.register_upload()
-        contents = compose(self._store, plans, known)
+        contents = assemble_files(self._store, plans, known)
         for content in contents:
             ended(content)
         return contents

@@ -60,7 +60,7 @@ class KnownHashes:
     denied: Collection[bytes] = frozenset()
 
 
-def compose(store: Store, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
+def assemble_files(store: Store, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
     """Assemble files from stored chunks and return their contents. Blocking.
 
     Raises `BadRequestError` if chunks are missing or damaged, or if a claim of the client is
