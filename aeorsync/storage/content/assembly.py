@@ -70,7 +70,7 @@ def assemble_files(store: Store, plans: Sequence[FilePlan], known: KnownHashes) 
     sizes = store.chunk_sizes(names.difference(known.denied))
     contents = [_of_one_chunk(plan, sizes, known.by_single_chunk) for plan in plans]
     rest = [plan for plan, content in zip(plans, contents, strict=True) if content is None]
-    others = iter(_compose(store, rest, sizes, known))
+    others = iter(_assemble_by_hashing(store, rest, sizes, known))
     return [content or next(others) for content in contents]
 
 
@@ -87,7 +87,7 @@ def _of_one_chunk(
     return Content(whole, size, 0, name + size.to_bytes(8))
 
 
-def _compose(
+def _assemble_by_hashing(
     store: Store, plans: Sequence[FilePlan], sizes: Mapping[bytes, int], known: KnownHashes
 ) -> list[Content]:
     made: dict[bytes, bytes] = {}
