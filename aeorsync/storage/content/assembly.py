@@ -68,13 +68,13 @@ def assemble_files(store: Store, plans: Sequence[FilePlan], known: KnownHashes) 
     """
     names = {name for plan in plans for name in plan.chunks}
     sizes = store.chunk_sizes(names.difference(known.denied))
-    contents = [_of_one_chunk(plan, sizes, known.by_single_chunk) for plan in plans]
+    contents = [_single_chunk_content(plan, sizes, known.by_single_chunk) for plan in plans]
     rest = [plan for plan, content in zip(plans, contents, strict=True) if content is None]
     others = iter(_assemble_by_hashing(store, rest, sizes, known))
     return [content or next(others) for content in contents]
 
 
-def _of_one_chunk(
+def _single_chunk_content(
     plan: FilePlan, sizes: Mapping[bytes, int], singles: Mapping[bytes, bytes]
 ) -> Content | None:
     """Return the content of a single-chunk file whose hash is known, or None otherwise."""
