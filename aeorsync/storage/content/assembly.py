@@ -105,7 +105,7 @@ def _assemble_by_hashing(
     return [_content(reader, *pair, known) for pair in zip(plans, drafts, strict=True)]
 
 
-def refusal(path: str, text: str, **details: object) -> BadRequestError:
+def path_rejection_error(path: str, text: str, **details: object) -> BadRequestError:
     """Return the error that rejects a request because of one path."""
     error = BadRequestError(f"{path}: {text}; nothing was changed")
     error.details.update(path=path, **details)
@@ -130,10 +130,10 @@ def _build_manifest(
         # largest excess of a run that ends here. A run with a negative excess is dropped.
         excess = max(excess, 0) + MIN_AVERAGE_CHUNK - size
         if excess > MAX_EXTRA_CHUNKS * MIN_AVERAGE_CHUNK:
-            raise refusal(plan.path, "the file is split into too many chunks for its size")
+            raise path_rejection_error(plan.path, "the file is split into too many chunks for its size")
         references.add(name, size)
     if plan.size not in (None, total):
-        raise refusal(plan.path, f"the chunks have {total} bytes, not {plan.size}")
+        raise path_rejection_error(plan.path, f"the chunks have {total} bytes, not {plan.size}")
     depth, refs = references.finish()
     return depth, refs, total
 
@@ -142,7 +142,7 @@ def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
     """Return the error that lists the chunks which the client has to upload first."""
     listed = [name.hex() for name in names[:_MAX_NAMED]]
     text = f"{len(names)} of its chunks are missing on this node; upload them first"
-    return refusal(path, text, missing=listed)
+    return path_rejection_error(path, text, missing=listed)
 
 
 def _content(
@@ -161,7 +161,7 @@ def _content(
         except LostChunkError as error:
             raise missing_chunks_error(plan.path, sorted(error.chunks)) from error
     if claimed_hash not in (None, found.hash):
-        raise refusal(plan.path, "the chunks do not match the content_hash")
+        raise path_rejection_error(plan.path, "the chunks do not match the content_hash")
     return found
 
 
