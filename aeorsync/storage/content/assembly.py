@@ -102,7 +102,7 @@ def _assemble_by_hashing(
     }
     singles = reader.single_chunk_hashes(unread.difference(known.by_single_chunk))
     known = replace(known, by_single_chunk={**known.by_single_chunk, **singles})
-    return [_content(reader, *pair, known) for pair in zip(plans, drafts, strict=True)]
+    return [_verified_content(reader, *pair, known) for pair in zip(plans, drafts, strict=True)]
 
 
 def path_rejection_error(path: str, text: str, **details: object) -> BadRequestError:
@@ -145,7 +145,7 @@ def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
     return path_rejection_error(path, text, missing=listed)
 
 
-def _content(
+def _verified_content(
     reader: FileReader, plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes
 ) -> Content:
     """Return the content of a file; read its bytes if the hash is not known yet."""
