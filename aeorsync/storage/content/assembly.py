@@ -27,7 +27,7 @@ from aeorsync.storage.content.files import FileReader, LostChunkError
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.compression import pack
 
-_MAX_NAMED = 500
+_MAX_LISTED_CHUNKS = 500
 """Maximum number of chunks listed in an error."""
 
 
@@ -140,7 +140,7 @@ def _build_manifest(
 
 def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
     """Return the error that lists the chunks which the client has to upload first."""
-    listed = [name.hex() for name in names[:_MAX_NAMED]]
+    listed = [name.hex() for name in names[:_MAX_LISTED_CHUNKS]]
     text = f"{len(names)} of its chunks are missing on this node; upload them first"
     return path_rejection_error(path, text, missing=listed)
 
