@@ -11,7 +11,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Writer
-from aeorsync.storage.content.borrowed import BorrowedChunks, ContentPlacement
+from aeorsync.storage.content.borrowed import RemoteChunkCache, ContentPlacement
 from aeorsync.storage.content.files import FileReader, Upload
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.store.base import Change, Head, Store
@@ -44,7 +44,7 @@ class PlainRepository:
         refuse_moved(store)  # only now, when a move can no longer start
         self._cache = NodeCache(store)
         # The chunks of the store, plus chunks borrowed from other nodes for reading.
-        self.chunk_source = BorrowedChunks(store)
+        self.chunk_source = RemoteChunkCache(store)
         self._reader = FileReader(self.chunk_source, lambda: placement().is_limited)
         self._writer = Writer(store, self._cache, wall, placement, keeps_versions_s)
         # Methods delegated to the writer, and documented there.

@@ -82,7 +82,7 @@ class FullPlacement:
         """See `ContentPlacement`."""
 
 
-class BorrowedChunks:
+class RemoteChunkCache:
     """A `ChunkSource` for the chunks of a store and for borrowed chunks. Thread-safe."""
 
     def __init__(self, store: Store) -> None:
