@@ -15,7 +15,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.storage.store.base import Store, StoredChunk
 from aeorsync.storage.store.compression import is_sound
 
-MAX_BORROWED: Final = 96 << 20
+MAX_CACHED_BYTES: Final = 96 << 20
 """Maximum bytes of borrowed chunks in memory. Chunks already read are evicted first."""
 _MAX_DAMAGED: Final = 1000
 
@@ -98,7 +98,7 @@ class RemoteChunkCache:
     def available_bytes(self) -> int:
         """The number of bytes that can be borrowed without evicting an unread chunk."""
         with self._lock:
-            return MAX_BORROWED - sum(len(chunk.data) for chunk in self._unread.values())
+            return MAX_CACHED_BYTES - sum(len(chunk.data) for chunk in self._unread.values())
 
     def when_read(self, name: bytes) -> "Future[None]":
         """Return a future that completes once a chunk has been read or is not borrowed."""
@@ -144,7 +144,7 @@ class RemoteChunkCache:
                     self._unread[chunk.id] = chunk
                     self._size += len(chunk.data)
             for cache in (self._read, self._unread):
-                while cache and self._size > MAX_BORROWED:
+                while cache and self._size > MAX_CACHED_BYTES:
                     self._drop(next(iter(cache)))
 
     def _drop(self, name: bytes) -> None:
