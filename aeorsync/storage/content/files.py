@@ -30,7 +30,7 @@ _READ_BATCH = 1 << 20
 """Uncompressed bytes per read for a client, which waits for the first batch."""
 _HASH_BATCH = 4 << 20
 """Uncompressed bytes per read when computing a hash."""
-_AHEAD = 256 << 20
+_PREFETCH_BYTES = 256 << 20
 """Uncompressed bytes that a reader reports as needed next when a chunk is missing."""
 _LARGE_FILE = 1 << 20
 """Files larger than this are flushed to a shared store before they are committed."""
@@ -213,7 +213,7 @@ class FileReader:
                 yield from self._read_batch(batch, start, end)
             except LostChunkError as error:
                 with suppress(CorruptError):
-                    following = islice(batches, _AHEAD // _READ_BATCH)
+                    following = islice(batches, _PREFETCH_BYTES // _READ_BATCH)
                     error.ahead = tuple(name for some in following for _, name, _ in some)
                 raise
 
