@@ -38,7 +38,7 @@ _SMALL_FILE = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
 _CHUNKS_PER_READ = 64
 """Chunks read at a time by `FileReader.single_chunk_hashes`."""
-KEEP_MS: Final = 7 * 24 * 3_600_000
+LOST_RETENTION_MS: Final = 7 * 24 * 3_600_000
 
 
 class LostChunkError(CorruptError):
@@ -349,7 +349,7 @@ class LostChunks:
 
     A reader that finds a damaged chunk quarantines it (`Store.quarantine`), which writes a local
     record with its id. `cluster.content_fetcher` fetches the chunk from a peer, immediately or
-    after a restart, and the record is then removed. If no peer can supply a chunk for `KEEP_MS`,
+    after a restart, and the record is then removed. If no peer can supply a chunk for `LOST_RETENTION_MS`,
     it is also dropped from the list, because most likely no file needs it.
     """
 
@@ -376,7 +376,7 @@ class LostChunks:
             name = bytes.fromhex(text)
             if not since:
                 LOST.at(text).write(self._store, now_ms)
-            if name not in missing or (since and now_ms - since > KEEP_MS):
+            if name not in missing or (since and now_ms - since > LOST_RETENTION_MS):
                 LOST.at(text).remove(self._store)
                 UNREAD.at(text).remove(self._store)
             else:
