@@ -24,7 +24,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.search import formats
 from aeorsync.search.database import DUE_SLOW_RETRY, Counts, ExtractionState, PendingText
 from aeorsync.search.worker import CPU_LIMIT_S, IndexerExitedError, IndexerProcess
-from aeorsync.storage.content.files import FileReader, PeekingSource
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import MIB
@@ -63,7 +63,7 @@ class IndexUpdater:
         self._repository = repository
         self._worker = worker
         self._wall = wall
-        self._reader = FileReader(PeekingSource(repository.store))
+        self._reader = FileReader(NonQuarantiningSource(repository.store))
         self.position: IndexPosition | None = None  # as of the last step
         self.counts = Counts()  # index totals as of the last count
         # Whether all paths and texts have been indexed at least once since startup.

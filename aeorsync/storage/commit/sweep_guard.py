@@ -33,7 +33,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.content.borrowed import ContentPlacement
-from aeorsync.storage.content.files import FileReader, PeekingSource, lacking
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource, lacking
 from aeorsync.storage.store.base import Store
 
 T = TypeVar("T")
@@ -50,7 +50,7 @@ class SweepGuard:
         self._store = store
         self._placement = placement
         self._was_limited = False
-        self._reader = FileReader(PeekingSource(store))
+        self._reader = FileReader(NonQuarantiningSource(store))
         # Sweeps of other processes are not counted here.
         self._must_recheck = store.is_shared
         self._sweeps = 0

@@ -155,7 +155,7 @@ class ChunkSource(Protocol):
         """Record that these chunks are damaged or lost."""
 
 
-class PeekingSource:
+class NonQuarantiningSource:
     """Reads from a store without quarantining damaged chunks; a `ChunkSource`."""
 
     def __init__(self, store: Store) -> None:

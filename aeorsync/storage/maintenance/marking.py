@@ -21,7 +21,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.borrowed import ContentPlacement, FullPlacement
-from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
+from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
@@ -64,7 +64,7 @@ class Marking:
         self._placement = placement if placement.is_limited else None
         self._files = released
         self._store = store
-        self._reader = FileReader(PeekingSource(store))
+        self._reader = FileReader(NonQuarantiningSource(store))
         self._pieces: set[tuple[int, bytes, int]] = set()
         self.nodes: set[bytes] = set()
         held = store.sizes().chunks

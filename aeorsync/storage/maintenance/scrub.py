@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
-from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
+from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import BEFORE_ALL
 
@@ -125,7 +125,7 @@ def _find_missing_chunks(
 
 def _find_required_chunks(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
     """Return the chunks that this node must store for the files at a key."""
-    reader, needed = FileReader(PeekingSource(repository.store)), set[bytes]()
+    reader, needed = FileReader(NonQuarantiningSource(repository.store)), set[bytes]()
     for version in decode_entry(data).versions:
         if version.deleted or version.kind != Kind.FILE:
             continue

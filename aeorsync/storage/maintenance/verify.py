@@ -43,7 +43,7 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
-from aeorsync.storage.content.files import FileReader, PeekingSource
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.maintenance.marking import stored_node
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import KeptTree, kept_trees
@@ -130,7 +130,7 @@ class _VerificationRun:
         self._store: Store = repository.store
         self._view = view
         self._progress = progress
-        self._reader = FileReader(PeekingSource(self._store))
+        self._reader = FileReader(NonQuarantiningSource(self._store))
         self._cache = NodeCache(self._store)
         self._damaged: set[bytes] = set()
         self._failed: list[_UnreadableFile] = []

@@ -19,7 +19,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
-from aeorsync.storage.content.files import FileReader, PeekingSource
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.store.notes import Note, msgpack_encoding
@@ -72,7 +72,7 @@ class ExposedKeys:
         self._repository = repository
         self._accounts = accounts
         self._cluster = key.fingerprint
-        self._reader = FileReader(PeekingSource(repository.store))
+        self._reader = FileReader(NonQuarantiningSource(repository.store))
         self._position: _Position | None = None
         self._walked: bytes | None = None
         self._noted: int | None = None

@@ -43,7 +43,7 @@ from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import ignore_progress
 from aeorsync.storage.changes.operations import last_deleted_version, undelete
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, PeekingSource
+from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
@@ -117,7 +117,7 @@ class PlacedNode(Node):
 
     def holds(self, content: Content) -> bool:
         """Whether all bytes of a file are on this disk, and right."""
-        return _is_whole(content, PeekingSource(self.disk))
+        return _is_whole(content, NonQuarantiningSource(self.disk))
 
 
 class Together:
