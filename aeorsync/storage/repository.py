@@ -20,7 +20,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, assemble_files
-from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
+from aeorsync.storage.content.files import LostChunks, find_missing_chunks, store_chunks
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
@@ -219,11 +219,11 @@ class Repository(PlainRepository):
         are, call this method again after storing them. Raises `CorruptError` if a reference list
         violates a rule of `core.chunks.manifest`.
         """
-        return lacking(self._store.missing, self._reader, contents)
+        return find_missing_chunks(self._store.missing, self._reader, contents)
 
     def touch(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
-        """Like `lacking`, but also protect the stored chunks for a day."""
-        return lacking(self._store.touch, self._reader, contents)
+        """Like `find_missing_chunks`, but also protect the stored chunks for a day."""
+        return find_missing_chunks(self._store.touch, self._reader, contents)
 
     def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[MergeCounts]":
         """Merge a peer's entries into the local trees, in one commit.

@@ -33,7 +33,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.content.borrowed import ContentPlacement
-from aeorsync.storage.content.files import FileReader, NonQuarantiningSource, lacking
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource, find_missing_chunks
 from aeorsync.storage.store.base import Store
 
 T = TypeVar("T")
@@ -106,7 +106,7 @@ class SweepGuard:
     def touch(self, contents: Collection[Content]) -> bool:
         """Protect the chunks of files temporarily, and return whether all are stored."""
         try:
-            return not lacking(self._store.touch, self._reader, contents)[0]
+            return not find_missing_chunks(self._store.touch, self._reader, contents)[0]
         except CorruptError:
             return False
 

@@ -303,7 +303,7 @@ class FileReader:
             yield plain if (low, high) == (0, size) else memoryview(plain)[low:high]
 
 
-def lacking(
+def find_missing_chunks(
     missing: Callable[[Collection[bytes]], set[bytes]],
     reader: FileReader,
     contents: Collection[Content],
