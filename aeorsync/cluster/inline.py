@@ -13,7 +13,7 @@ import msgspec
 
 from aeorsync.core.versions import HASH_SIZE, Content
 from aeorsync.errors import CorruptError, FullError
-from aeorsync.storage.content.files import is_content_of
+from aeorsync.storage.content.files import matches_content
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire import framing
@@ -98,7 +98,7 @@ def _is_verified(
     """Return whether a small file's chunk, received or stored, matches its content hash."""
     plain = received.get(content.refs[:HASH_SIZE])
     if plain is not None:
-        return is_content_of(content, plain)
+        return matches_content(content, plain)
     try:
         repository.check_content(content)
     except CorruptError:

@@ -33,7 +33,7 @@ from aeorsync.errors import CorruptError, FullError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import task_group
-from aeorsync.storage.content.files import is_content_of
+from aeorsync.storage.content.files import matches_content
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.transfer.deltas import apply_deltas
@@ -401,7 +401,7 @@ def receive(
         content
         for chunk, data in zip(stored, plain, strict=True)
         for content in singles.get(chunk.id, ())
-        if is_content_of(content, data)
+        if matches_content(content, data)
     ]
     if hashes is not None:
         for chunk, data in zip(stored, plain, strict=True):

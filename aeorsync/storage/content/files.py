@@ -339,7 +339,7 @@ def _lost_chunk_error(names: Sequence[bytes]) -> LostChunkError:
     return LostChunkError(f"chunk {names[0].hex()} is missing from this node", names)
 
 
-def is_content_of(content: Content, data: bytes | memoryview) -> bool:
+def matches_content(content: Content, data: bytes | memoryview) -> bool:
     """Whether these bytes have the size and hash of a file."""
     return len(data) == content.size and content_hash(data) == content.hash
 
