@@ -72,7 +72,7 @@ from aeorsync.storage.store.notes import DECIMAL, Note
 DAY_MS = 24 * 3_600_000
 GRACE_MS = DAY_MS + TOUCH_MS
 """One day after the last touch, which may be recorded up to `TOUCH_MS` too early."""
-PACK_GARBAGE = 0.2
+REWRITE_THRESHOLD = 0.2
 """Minimum fraction of garbage at which a pack is rewritten."""
 SHORT_GARBAGE = 0.02
 """Minimum fraction of garbage at which a pack is rewritten when the disk is full."""
@@ -152,7 +152,7 @@ class Collector:
         try:
             now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space
             is_limited = self._repository.placement.is_limited
-            before, garbage = now_ms - GRACE_MS, PACK_GARBAGE
+            before, garbage = now_ms - GRACE_MS, REWRITE_THRESHOLD
             if deleted or disk_space.is_short:
                 garbage = SHORT_GARBAGE
             if disk_space.is_short or (deleted and not is_limited):
