@@ -74,7 +74,7 @@ GRACE_MS = DAY_MS + TOUCH_MS
 """One day after the last touch, which may be recorded up to `TOUCH_MS` too early."""
 REWRITE_THRESHOLD = 0.2
 """Minimum fraction of garbage at which a pack is rewritten."""
-SHORT_GARBAGE = 0.02
+FULL_DISK_THRESHOLD = 0.02
 """Minimum fraction of garbage at which a pack is rewritten when the disk is full."""
 FEED_ROWS = 1_000_000
 NEVER_MS = 1 << 62
@@ -154,7 +154,7 @@ class Collector:
             is_limited = self._repository.placement.is_limited
             before, garbage = now_ms - GRACE_MS, REWRITE_THRESHOLD
             if deleted or disk_space.is_short:
-                garbage = SHORT_GARBAGE
+                garbage = FULL_DISK_THRESHOLD
             if disk_space.is_short or (deleted and not is_limited):
                 # Uploads that began before this process started cannot still be in progress.
                 ran_ms = int((self._wall.monotonic() - self._created_s) * 1000)
