@@ -81,7 +81,7 @@ NEVER_MS = 1 << 62
 _COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
-_CHANGES = "the placement of files changed; the next collection removes the remaining garbage"
+_PLACEMENT_CHANGED = "the placement of files changed; the next collection removes the remaining garbage"
 _UNREAD = "a pack has unreadable chunks; the pack is kept until they are repaired"
 
 
@@ -351,7 +351,7 @@ class _CollectionRun:
             )
             return False
         if not self.criteria.released.holds_for(self.repository.placement.digest):
-            self._held_back = _CHANGES
+            self._held_back = _PLACEMENT_CHANGED
             return False
         return self._marking.damage is None
 
@@ -402,7 +402,7 @@ class _CollectionRun:
         before, permit = (NEVER_MS, released.permit) if released else (self.criteria.before, b"")
         if self._store.sweep((), [row.id for row in dead], before, permit):
             return dead
-        self._held_back = _CHANGES
+        self._held_back = _PLACEMENT_CHANGED
         return []
 
     def _remove_dropped_nodes(self) -> None:
