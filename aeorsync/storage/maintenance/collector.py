@@ -82,7 +82,7 @@ _COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
 _PLACEMENT_CHANGED = "the placement of files changed; the next collection removes the remaining garbage"
-_UNREAD = "a pack has unreadable chunks; the pack is kept until they are repaired"
+_UNREADABLE_PACK = "a pack has unreadable chunks; the pack is kept until they are repaired"
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +266,7 @@ class _CollectionRun:
         packs = self._compact()
         self._held_back = self._held_back or packs.held_back
         if not self.criteria.garbage and UNREAD.all(self._store):
-            self._held_back = self._held_back or _UNREAD
+            self._held_back = self._held_back or _UNREADABLE_PACK
         self.repository.run_sweep(self._trim_feed).result()
         return self._report(packs, chunks, size, nodes)
 
