@@ -80,7 +80,9 @@ class ContentFetcher:
         pause = RESTORE_PAUSE_S
         try:
             while True:
-                lost = await blocking.run(self._repository.damage.list_to_fetch, RESTORE_BATCH_CHUNKS)
+                lost = await blocking.run(
+                    self._repository.damage.list_to_fetch, RESTORE_BATCH_CHUNKS
+                )
                 left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))

@@ -14,7 +14,7 @@ from aeorsync.core.paths import join
 from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.core.versions import Entry, decode_entry, encode_entry
 from aeorsync.storage.changes.operations import FileState, delete, put_file
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
@@ -175,10 +175,10 @@ def test_damaged_snapshot_tree_is_fetched_again(
     if not is_gone:
         ours.store.put_nodes({lost: b"damaged"})
     ours._cache.clear()
-    assert Collector(ours, FakeClock()).run().held_back is not None
+    assert GarbageCollector(ours, FakeClock()).run().held_back is not None
     assert completes(ours, peer)
     assert is_whole(ours, root)
-    assert Collector(ours, FakeClock()).run().held_back is None
+    assert GarbageCollector(ours, FakeClock()).run().held_back is None
 
 
 @pytest.mark.parametrize(

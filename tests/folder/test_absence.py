@@ -18,7 +18,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth_time, mounts
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from tests.folder.stories import PULL, PUSH, Make, Person, share, sync
 from tests.support.clock import PassingClock
 from tests.support.hosts import Host
@@ -142,7 +142,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
         host.repository.policies.change(parse("/"), {"keep_versions": 0}).result(10)
     versions(a, "1", "2")
     if server == "has only its name":
-        Collector(host.repository, host.wall).run(deleted=True, at_once=True)
+        GarbageCollector(host.repository, host.wall).run(deleted=True, at_once=True)
     b.write("x", "1")
     sync(b, a)
     assert a.texts == b.texts

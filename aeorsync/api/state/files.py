@@ -11,7 +11,7 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.versions import Version
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.records.accounts import KEYS, USERS, Accounts
 from aeorsync.storage.records.exposed_keys import ExposedKeys
 from aeorsync.storage.repository import Repository
@@ -39,7 +39,7 @@ class FileServices:
         self, repository: Repository, accounts: Accounts, key: SigningKey, wall: WallClock
     ) -> None:
         self.authors = Authors(repository, accounts)
-        self.collector = Collector(repository, wall, self._release_views)
+        self.collector = GarbageCollector(repository, wall, self._release_views)
         # Views of the trees that peers compare with theirs.
         self.comparison_views = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.

@@ -26,7 +26,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.collector import CollectionResult, Collector
+from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
 from aeorsync.storage.maintenance.verify import verify as verify_store
 from aeorsync.storage.random_ids import new_node_id
@@ -42,7 +42,7 @@ _HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
     """Remove unreferenced chunks and tree nodes to free disk space."""
     with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
-        collector = Collector(repository, SystemClock())
+        collector = GarbageCollector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=report_progress)
     if as_json:
         print_json({**asdict(found), "dry_run": dry_run})

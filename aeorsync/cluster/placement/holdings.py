@@ -231,7 +231,9 @@ class Holdings:
     def _confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
         wanted = [(to_key(parse(one.path)), parse_hash(one.content_hash)) for one in files]
         with self._lock:
-            ours = [at for at, (key, _) in enumerate(wanted) if self._placement.is_placed_here(key)]
+            ours = [
+                at for at, (key, _) in enumerate(wanted) if self._placement.is_placed_here(key)
+            ]
             now = self._wall.monotonic()
             self._promised.update((partition_of(from_key(wanted[at][0])), now) for at in ours)
             self._end_release([wanted[at] for at in ours])

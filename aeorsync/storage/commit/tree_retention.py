@@ -44,7 +44,11 @@ class TreeRetention:
     """
 
     def __init__(
-        self, store: Store, cache: NodeCache, reader: FileReader, schedule_update: Callable[[], object]
+        self,
+        store: Store,
+        cache: NodeCache,
+        reader: FileReader,
+        schedule_update: Callable[[], object],
     ) -> None:
         """Start without a limit. ``schedule_update`` schedules `update` on the writer thread."""
         self._store = store
@@ -118,7 +122,9 @@ class TreeRetention:
                 for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
             )
 
-    def _check_trees_complete(self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]) -> bool:
+    def _check_trees_complete(
+        self, trees: tuple[bytes, bytes], recorded: AbstractSet[str]
+    ) -> bool:
         fresh = [root for root in trees if root.hex() not in recorded and root != EMPTY_ROOT]
         if fresh and not self.has_all_nodes(trees):
             return False

@@ -104,7 +104,9 @@ class KnowledgeTracker:
             generation = self._generation
             if self._loaded_generation != generation:
                 self._from_peers = _PEER_KNOWLEDGE.read(self._store) or {}
-                self._ended = {int(name, 16): n for name, n in _ENDED_INCARNATIONS.all(self._store).items()}
+                self._ended = {
+                    int(name, 16): n for name, n in _ENDED_INCARNATIONS.all(self._store).items()
+                }
                 # The records may refer to commits that this process has not seen yet.
                 self._store.refresh_head()
                 self._loaded_generation = generation
@@ -176,8 +178,8 @@ class Writer:
     def watch_records(self, watcher: RecordWatcher, *folders: TreePath) -> None:
         """Call ``watcher`` with each commit's changes to records in the given system folders.
 
-        Followers run before `add_commit_listener` callbacks, so listeners see the current records. They also
-        run before the commit's author gets a response. A follower must not block.
+        Followers run before `add_commit_listener` callbacks, so listeners see the current records.
+        They also run before the commit's author gets a response. A follower must not block.
         """
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
         self._record_watchers = [*self._record_watchers, (inside, watcher)]
@@ -395,7 +397,9 @@ class Writer:
         with self._cache.view() as view:
             head, draft = view.head, self._new_draft(view)
             responses, before = dict[bytes, bytes](), self._load_stored_responses(group)
-            results = [self._run_operation(draft, operation, responses, before) for operation in group]
+            results = [
+                self._run_operation(draft, operation, responses, before) for operation in group
+            ]
             commit = draft.commit(self._cache)
         if responses:
             commit = msgspec.structs.replace(commit or Commit(head, head), answers=responses)

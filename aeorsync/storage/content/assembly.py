@@ -130,7 +130,9 @@ def _build_manifest(
         # largest excess of a run that ends here. A run with a negative excess is dropped.
         excess = max(excess, 0) + MIN_AVERAGE_CHUNK - size
         if excess > MAX_EXTRA_CHUNKS * MIN_AVERAGE_CHUNK:
-            raise path_rejection_error(plan.path, "the file is split into too many chunks for its size")
+            raise path_rejection_error(
+                plan.path, "the file is split into too many chunks for its size"
+            )
         references.add(name, size)
     if plan.size not in (None, total):
         raise path_rejection_error(plan.path, f"the chunks have {total} bytes, not {plan.size}")

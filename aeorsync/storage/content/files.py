@@ -58,13 +58,16 @@ class Upload:
     """
 
     def __init__(
-        self, store: Store, on_finished: Callable[[Content], None], reserve_space: Callable[[int], None]
+        self,
+        store: Store,
+        on_finished: Callable[[Content], None],
+        reserve_space: Callable[[int], None],
     ) -> None:
         """Begin an upload.
 
-        ``on_finished`` is called with the finished content (see `storage.commit.sweep_guard`). ``reserve_space``
-        is called with the size of new chunks before they are stored, and raises if there is not
-        enough disk space (see `storage.store.disk_space`).
+        ``on_finished`` is called with the finished content (see `storage.commit.sweep_guard`).
+        ``reserve_space`` is called with the size of new chunks before they are stored, and raises
+        if there is not enough disk space (see `storage.store.disk_space`).
         """
         self._reserve_space = reserve_space
         self._store = store
@@ -329,7 +332,8 @@ def find_missing_chunks(
         if unknown:
             return {name: 0 for _, name, _ in pieces if name in unknown}, True
         level = dict.fromkeys(
-            (depth - 1, check_piece(reader.manifest_piece(name), size)) for depth, name, size in pieces
+            (depth - 1, check_piece(reader.manifest_piece(name), size))
+            for depth, name, size in pieces
         )
     unknown = missing(data)
     return {name: size for name, size in data.items() if name in unknown}, False
@@ -349,8 +353,8 @@ class LostChunks:
 
     A reader that finds a damaged chunk quarantines it (`Store.quarantine`), which writes a local
     record with its id. `cluster.content_fetcher` fetches the chunk from a peer, immediately or
-    after a restart, and the record is then removed. If no peer can supply a chunk for `LOST_RETENTION_MS`,
-    it is also dropped from the list, because most likely no file needs it.
+    after a restart, and the record is then removed. If no peer can supply a chunk for
+    `LOST_RETENTION_MS`, it is also dropped from the list, because most likely no file needs it.
     """
 
     def __init__(self, store: Store, proven: ProvenTime) -> None:

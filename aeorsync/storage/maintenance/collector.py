@@ -81,7 +81,9 @@ NEVER_MS = 1 << 62
 _COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
-_PLACEMENT_CHANGED = "the placement of files changed; the next collection removes the remaining garbage"
+_PLACEMENT_CHANGED = (
+    "the placement of files changed; the next collection removes the remaining garbage"
+)
 _UNREADABLE_PACK = "a pack has unreadable chunks; the pack is kept until they are repaired"
 
 
@@ -99,7 +101,7 @@ class CollectionResult:
     held_back: str | None = None  # why garbage was left unswept; None if all was swept
 
 
-class Collector:
+class GarbageCollector:
     """Collects the garbage of one repository, one run at a time. Thread-safe."""
 
     def __init__(
@@ -170,7 +172,12 @@ class Collector:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
             criteria = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
             run = _CollectionRun(
-                self._repository, criteria, self._is_stopped, progress, check, self._close_old_views
+                self._repository,
+                criteria,
+                self._is_stopped,
+                progress,
+                check,
+                self._close_old_views,
             )
             if dry_run:
                 return run.dry_run_report()

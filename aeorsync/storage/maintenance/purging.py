@@ -27,7 +27,7 @@ from aeorsync.storage.changes.purge import (
     purge_late_deletions,
     related_entries_in_view,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, report_purge_status
@@ -69,7 +69,7 @@ class PurgeWorker:
     def __init__(
         self,
         repository: Repository,
-        collector: Collector,
+        collector: GarbageCollector,
         wall: WallClock,
         forget_texts: Callable[[], None],
         passes_from: Callable[[int, TreePath], bool] = lambda _node, _path: True,

@@ -22,7 +22,7 @@ from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.versions import Kind
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from tests.support.aeordb import AeorDB
 from tests.support.clock import FakeClock
 from tests.support.cycles import remove
@@ -274,7 +274,7 @@ def test_nothing_is_concluded_when_a_chunk_could_not_be_sent() -> None:
 def test_existing_chunks_of_a_pulled_file_survive_concurrent_garbage_collection() -> None:
     class Slow(World):
         async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-            Collector(self.ours, clock).run()
+            GarbageCollector(self.ours, clock).run()
             return await super().chunks(ids)
 
     world, clock = Slow(), FakeClock()

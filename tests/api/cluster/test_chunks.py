@@ -14,7 +14,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes import operations
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.released import ReleasedFiles, mark_of
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
@@ -178,7 +178,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     key = to_key(parse("/away/film"))
     with repository.view() as view:
         marks = [mark_of(key, one.content.hash) for one in view.entry(key).versions]
-    Collector(repository, FakeClock()).run(
+    GarbageCollector(repository, FakeClock()).run(
         released=ReleasedFiles(marks, repository.placement.digest)
     )
     refused = call("GET", "/files/away/film")

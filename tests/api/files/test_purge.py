@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
 from tests.api.asking import put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
@@ -77,7 +77,7 @@ def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
     put(call, "/a/other", b"stays")
     snapshot(call, "monday")
     call("POST", "/system/purges", json={"path": "/a/secret"})
-    purging = PurgeWorker(repository, Collector(repository, wall), wall, lambda: None)
+    purging = PurgeWorker(repository, GarbageCollector(repository, wall), wall, lambda: None)
     assert any(purging.process_purges() for _ in range(4))
     names = [chunk_id(text) for text in (b"hunter1", b"hunter2", b"stays")]
     assert repository.missing(names) == set(names[:2])

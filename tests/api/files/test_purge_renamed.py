@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
 from tests.api.conftest import Browser
 from tests.api.snapshots.test_renamed import move, older, write
@@ -45,7 +45,7 @@ def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: Browser) -> 
     version = call.json("GET", "/versions/history/b")["kept"][0]["version"]
     purge(call, "/a", dry_run=False)
     repository, wall = call.repository, call.here.node.wall
-    purging = PurgeWorker(repository, Collector(repository, wall), wall, lambda: None)
+    purging = PurgeWorker(repository, GarbageCollector(repository, wall), wall, lambda: None)
     assert any(purging.process_purges() for _ in range(4))
     assert older(call, "/b") == []
     assert call.status("GET", f"/files/b?version={version}") == 404

@@ -29,7 +29,9 @@ class Story:
         self.run, self.writer = run, run.placed(0)
         await self.say(2)
         names = (parse(f"/d/{number}") for number in range(1000))
-        self.path = next(one for one in names if not self.writer.placement.is_placed_here(to_key(one)))
+        self.path = next(
+            one for one in names if not self.writer.placement.is_placed_here(to_key(one))
+        )
         self.key = to_key(self.path)
         put(self.writer.repository, self.path, b"a film")
         await self.run.quiet()

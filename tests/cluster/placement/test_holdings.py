@@ -162,7 +162,10 @@ def test_swapping_placement_during_garbage_collection_loses_nothing(
         for path in files:
             put(one.repository, path, path.encode())
         await run.quiet()
-        assert [node.placement.is_placed_here(to_key(files[0])) for node in (one, other)] == [False, True]
+        assert [node.placement.is_placed_here(to_key(files[0])) for node in (one, other)] == [
+            False,
+            True,
+        ]
         run.later = [
             (left, ("say copies", 0, 1, [ZONES[1]])),
             (0, ("pull", 1, 0)),

@@ -53,7 +53,9 @@ async def test_entry_received_without_content_stays_owed_until_fetched(
     taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
     folders = (parse(f"/d/{number}") for number in range(1000, 2000))
     name = it.path.rpartition("/")[2]
-    folder = next(one for one in folders if taker.placement.is_placed_here(to_key(f"{one}/{name}")))
+    folder = next(
+        one for one in folders if taker.placement.is_placed_here(to_key(f"{one}/{name}"))
+    )
     for node in it.keepers:
         it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
     it.writer.repository.commit(lambda draft: copy(draft, it.path, folder)).result(0)

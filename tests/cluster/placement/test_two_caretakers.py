@@ -15,7 +15,7 @@ from obstore.store import MemoryStore as Bucket
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.released import ReleasedFiles
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.placement import Share
@@ -69,7 +69,7 @@ class Process:
 
     def drop(self, released: ReleasedFiles) -> int:
         """Collect garbage and return the number of deleted chunks."""
-        return Collector(self.repository, SystemClock()).run(released=released).chunks
+        return GarbageCollector(self.repository, SystemClock()).run(released=released).chunks
 
     def confirms(self) -> bool:
         """Return whether the process confirms to a peer that this node holds the film."""

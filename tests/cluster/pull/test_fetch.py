@@ -9,7 +9,7 @@ from aeorsync.cluster.pull import fetch
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes.operations import rename
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import SHORT_MS, StoredChunk
 from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
@@ -163,7 +163,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
     assert ours.store.disk_space.is_pressed
     wall = FakeClock()
     wall.now += SHORT_MS
-    assert Collector(ours, wall).run().chunk_bytes > MIB
+    assert GarbageCollector(ours, wall).run().chunk_bytes > MIB
     ours.store.disk_space = SmallRoom(20 * MIB)
     assert not cycle(ours, peer).is_partial
     assert files(ours) == files(theirs)

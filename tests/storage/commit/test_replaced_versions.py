@@ -18,7 +18,7 @@ from aeorsync.storage.commit.replaced_versions import (
     past_versions,
     replaced_version_key,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.policies import POLICIES
@@ -177,11 +177,11 @@ def test_overwriting_renews_a_history_entry_received_from_a_peer(node, other, cl
 def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, clock) -> None:
     save(node, clock, b"old", b"new")
     clock.now += GRACE_MS + DAY_MS
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert (thin(node), past(node)) == (0, {b"old": "replaced"})
     node.policies.change("/", {"keep_versions": 24 * 3600}).result()
     assert (thin(node), past(node)) == (1, {})
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert node.missing([chunk_id(b"old")])
 
 

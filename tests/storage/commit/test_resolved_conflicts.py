@@ -22,7 +22,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
     find_resolved_conflict,
     list_discarded_versions,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, text
 from tests.support.clock import FakeClock
@@ -37,7 +37,7 @@ def kept(node: Repository, path: str = "/f") -> list[bytes]:
 
 def collect(node: Repository, clock: FakeClock) -> None:
     clock.now += GRACE_MS + DAY_MS
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
 
 
 @pytest.mark.parametrize(

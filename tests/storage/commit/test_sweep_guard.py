@@ -7,7 +7,7 @@ from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes.operations import FileState, copy, put_file
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.clock import FakeClock
@@ -20,7 +20,7 @@ def _keeps_some_files_and_has_collected_garbage(node: Repository, clock: FakeClo
     node.placement = Keeps()
     put(node, "/away/text", b"old")
     clock.now += 48 * HOUR_MS
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
 
 
 def tell(node: Repository, path: str) -> None:
@@ -50,7 +50,7 @@ def test_client_must_upload_collected_content_again_wherever_it_is_placed(
 ) -> None:
     content = node.store_bytes(b"sent long ago")
     clock.now += 48 * HOUR_MS
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     file = FileState(content, "text/plain")
     with pytest.raises(UnavailableError):
         do(node, put_file, "/away/new", file)
@@ -71,9 +71,9 @@ def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(
     node.policies.change(parse("/"), {"keep_versions": 0}).result(10)
     put(node, "/away/text", b"new")
     clock.now += 23 * HOUR_MS
-    Collector(node, clock).run(deleted=True)
+    GarbageCollector(node, clock).run(deleted=True)
     assert b"".join(node.read(old)) == b"old"
     clock.now += 26 * HOUR_MS
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert node.lacking([old])[0]
     assert get(node, "/away/text") == b"new"

@@ -19,7 +19,12 @@ from aeorsync.storage.changes.operations import FileState, delete, put_file, ren
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.maintenance import collector, marking
-from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, CollectionResult, Collector
+from aeorsync.storage.maintenance.collector import (
+    DAY_MS,
+    GRACE_MS,
+    CollectionResult,
+    GarbageCollector,
+)
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
@@ -66,7 +71,7 @@ def collect(
 ) -> CollectionResult:
     """Collect, by default long after everything that happened so far."""
     clock.now += after
-    return Collector(node, clock).run(**how)
+    return GarbageCollector(node, clock).run(**how)
 
 
 def nodes(node: Repository) -> set[bytes]:
@@ -285,7 +290,7 @@ def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
 def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
     node: Repository, clock: FakeClock
 ) -> None:
-    only = Collector(node, clock)
+    only = GarbageCollector(node, clock)
     with pytest.raises(BusyError):
         only.run(progress=lambda *_: only.run())
     put(node, "/a", b"1")
@@ -302,7 +307,7 @@ def test_a_collection_that_is_cancelled_rewrites_no_further_pack(
     check = Mock()
     before_first(node, "compact", lambda: check.configure_mock(side_effect=BusyError("cancelled")))
     with pytest.raises(BusyError, match="cancelled"):
-        Collector(node, clock).run(check=check)
+        GarbageCollector(node, clock).run(check=check)
     assert collect(node, clock).freed_bytes > 100_000
 
 
@@ -403,7 +408,7 @@ def test_content_committed_between_mark_and_sweep_is_kept(
     clock.now += 10 * GRACE_MS
     # The store's touch time does not help, because the collector already sees garbage.
     before_first(node, "node_names", lambda: put(node, "/a", GARBAGE))
-    assert Collector(node, FakeClock(clock.now + 10 * GRACE_MS)).run().chunks == 0
+    assert GarbageCollector(node, FakeClock(clock.now + 10 * GRACE_MS)).run().chunks == 0
     assert get(node, "/a") == GARBAGE
 
 
@@ -432,7 +437,7 @@ def test_nothing_is_swept_while_an_old_view_is_open(node: Repository, clock: Fak
 def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
     clock = SetClock()
     node = memory_repository(wall=clock)
-    running = Collector(node, clock)
+    running = GarbageCollector(node, clock)
     clock.now += DAY_MS
     clock.ahead = -2 * DAY_MS
     file = leave(node)  # and not committed yet
@@ -464,7 +469,7 @@ def test_writers_and_readers_meet_no_failure_while_collections_run(
 
     with ThreadPoolExecutor(4) as pool:
         work = [pool.submit(write, 0), pool.submit(write, 1), pool.submit(read)]
-        running, runs, swept = Collector(node, clock), 0, 0
+        running, runs, swept = GarbageCollector(node, clock), 0, 0
         try:
             while runs < 10 or not (swept and found):
                 clock.now += 2 * GRACE_MS  # so that every chunk is old at once

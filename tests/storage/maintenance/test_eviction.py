@@ -10,7 +10,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance import eviction
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import restore_moment
@@ -54,7 +54,7 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     node.store.disk_space = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
     if is_full:
         fill_disk(node)
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert good <= held(node)
     assert not outdated & held(node)
     status = eviction.describe(node, clock.now) or ""
@@ -68,7 +68,7 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
 def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     node: Repository, clock: FakeClock
 ) -> None:
-    collector = Collector(node, clock)
+    collector = GarbageCollector(node, clock)
     first = rewrite(node, "first", ["/f"])
     clock.now += GRACE_MS
     rewrite(node, "second", ["/f"])
@@ -93,7 +93,7 @@ def test_one_large_file_that_is_rewritten_often_does_not_block_uploads(
     rewrite(node, "second", ["/disk.img"])
     clock.now += GRACE_MS
     fill_disk(node)
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert not large & held(node)
     assert good <= held(node)
 
@@ -111,7 +111,7 @@ def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protecte
         do(node, restore_moment, parse(path), before_ms, EVERYTHING)
     clock.now += GRACE_MS
     fill_disk(node)
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert good <= held(node)
     assert not bad & held(node)
 
@@ -123,8 +123,8 @@ def test_an_administrator_can_remove_protected_versions(
     rewrite(node, "bad", PATHS)
     clock.now += GRACE_MS
     fill_disk(node)
-    Collector(node, clock).run()
-    Collector(node, clock).run(deleted=True)
+    GarbageCollector(node, clock).run()
+    GarbageCollector(node, clock).run(deleted=True)
     assert not good & held(node)
     assert eviction.describe(node, clock.now) is None
 
@@ -138,7 +138,7 @@ def test_keeping_no_versions_frees_the_space_of_protected_ones(
     fill_disk(node)
     keep_no_versions(node)
     thin(node)
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert not yesterday & held(node)
 
 

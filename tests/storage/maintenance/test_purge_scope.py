@@ -9,7 +9,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
 from aeorsync.storage.changes.purge import related_entries_in_view
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
@@ -63,7 +63,11 @@ def test_history_and_snapshots_behind_a_filter_stay(edge: Repository, clock: Fak
     before = past_of(edge, OWN)
     purge_at_the_hub(edge, clock)
     purging = PurgeWorker(
-        edge, Collector(edge, clock), clock, lambda: None, lambda _, path: FILTER.passes(path)
+        edge,
+        GarbageCollector(edge, clock),
+        clock,
+        lambda: None,
+        lambda _, path: FILTER.passes(path),
     )
     assert any(purging.process_purges() for _ in range(4))
     assert before

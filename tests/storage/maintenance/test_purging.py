@@ -17,7 +17,7 @@ from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_purged_version
 from aeorsync.storage.commit.replaced_versions import past_versions, replaced_version_key
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record, read_purges
@@ -86,7 +86,7 @@ def in_snapshot(node: Repository) -> dict[str, bytes]:
 
 def carry_out(node: Repository, clock: FakeClock) -> bool:
     """Run a node's purge work, as its background task does."""
-    purging = PurgeWorker(node, Collector(node, clock), clock, lambda: None)
+    purging = PurgeWorker(node, GarbageCollector(node, clock), clock, lambda: None)
     return any(purging.process_purges() for _ in range(4))
 
 
@@ -334,7 +334,7 @@ def test_purge_is_incomplete_if_the_node_stops_before_compaction(
     here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     purge(here)
-    collector = Collector(here, clock)
+    collector = GarbageCollector(here, clock)
     collector.run = partial(
         collector.run, progress=lambda step, *_: step == "compacting" and collector.stop()
     )
@@ -378,12 +378,12 @@ def test_later_snapshots_of_others_cause_no_further_collection(
     Members(here).write([1, 2, 3])  # the third is away, so the purge stays open
     exchange(here, there)
     purge(here)
-    purging = PurgeWorker(here, Collector(here, clock), clock, lambda: None)
+    purging = PurgeWorker(here, GarbageCollector(here, clock), clock, lambda: None)
     while not purging.process_purges():
         pass
     pull(there, here)
     assert carry_out(there, clock)
-    monkeypatch.setattr(Collector, "run", None)
+    monkeypatch.setattr(GarbageCollector, "run", None)
     put(there, "/new", b"x")
     snapshot(there, "tuesday")
     pull(here, there)

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.released import ReleasedFiles, mark_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PERMIT
@@ -29,13 +29,13 @@ def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> Release
 
 def test_unconfirmed_content_is_kept(node: Repository, clock: FakeClock) -> None:
     clock.now += 10**12
-    assert Collector(node, clock).run().chunks == 0
+    assert GarbageCollector(node, clock).run().chunks == 0
     assert get(node, AWAY) == b"film" * 5000
 
 
 def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"stays" * 100)
-    found = Collector(node, clock).run(released=released(node))
+    found = GarbageCollector(node, clock).run(released=released(node))
     assert (found.chunks, found.held_back) == (1, None)
     assert get(node, "/here") == b"stays" * 100
     assert len(held(node)) == 1
@@ -43,7 +43,7 @@ def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeC
 
 def test_content_shared_with_a_local_file_is_kept(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"film" * 5000)
-    assert Collector(node, clock).run(released=released(node)).chunks == 0
+    assert GarbageCollector(node, clock).run(released=released(node)).chunks == 0
     assert get(node, "/here") == b"film" * 5000
 
 
@@ -51,10 +51,10 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/away/copy", b"film" * 5000)
-    assert Collector(node, clock).run(released=released(node)).chunks == 0
+    assert GarbageCollector(node, clock).run(released=released(node)).chunks == 0
     before = released(node)
     put(node, AWAY, b"newer" * 5000)
-    Collector(node, clock).run(released=before)
+    GarbageCollector(node, clock).run(released=before)
     assert get(node, AWAY) == b"newer" * 5000
 
 
@@ -64,7 +64,7 @@ def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, h
     PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":
         node.placement = Keeps(digest="two")
-    found = Collector(node, clock).run(released=said)
+    found = GarbageCollector(node, clock).run(released=said)
     assert found.chunks == 0
     assert found.held_back
     assert get(node, AWAY) == b"film" * 5000
@@ -76,6 +76,6 @@ def test_a_file_that_was_just_moved_away_stays_even_if_deleted_files_go(
     clock.now += 48 * 3_600_000
     do(node, delete, AWAY)
     clock.now += 3_600_000
-    assert Collector(node, clock).run(deleted=True).chunks == 0
+    assert GarbageCollector(node, clock).run(deleted=True).chunks == 0
     clock.now += 48 * 3_600_000
-    assert Collector(node, clock).run(deleted=True).chunks == 1
+    assert GarbageCollector(node, clock).run(deleted=True).chunks == 1

@@ -8,7 +8,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import held, snapshot
 from tests.support.clock import FakeClock
@@ -49,7 +49,7 @@ def test_oldest_versions_are_evicted_but_stay_listed(
         snapshot(node, "monday")
         clock.now += GRACE_MS
     node.store.disk_space = disk  # type: ignore[misc]
-    Collector(node, clock).run()
+    GarbageCollector(node, clock).run()
     assert [body for body in TEXTS if chunk_id(body) in held(node)] == stays
     assert get(node, "/f") == TEXTS[-1]
     with node.view() as view:
@@ -60,7 +60,7 @@ def test_oldest_versions_are_evicted_but_stay_listed(
 def test_on_a_full_disk_garbage_goes_before_history(
     node: Repository, clock: FakeClock, age_ms: int
 ) -> None:
-    collector = Collector(node, clock)
+    collector = GarbageCollector(node, clock)
     for body in TEXTS:
         put(node, "/f", body)
         clock.now += 2 * HOUR_MS

@@ -13,7 +13,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import decode_node
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.repository import Repository
@@ -203,6 +203,6 @@ def test_store_verifies_cleanly_after_garbage_collection(
     for number in range(40):
         put(node, f"/f{number % 10}", b"%d" % number * 30)
     clock.now += 2 * GRACE_MS
-    assert Collector(node, clock).run().chunks == 30
+    assert GarbageCollector(node, clock).run().chunks == 30
     found = verify(node)
     assert (found.count, found.chunks) == (0, 10)

@@ -13,7 +13,7 @@ from obstore.store import MemoryStore as Bucket
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.shared import claim, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
@@ -158,7 +158,7 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     left = copy(place)
     mark_again(real)
     before, other = marks(place), place.process(left)
-    found = Collector(other, SystemClock()).run(deleted=True)
+    found = GarbageCollector(other, SystemClock()).run(deleted=True)
     assert "another copy of this node's database" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
     throw_away(other.store)

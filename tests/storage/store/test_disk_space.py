@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.errors import AeorError, FullError, UnavailableError
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
@@ -62,7 +62,7 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     for number in range(100):
         remove(node, f"/f{number}")
         node.set_note("a note", f"{number}", b"n" * 100)
-    assert Collector(node, clock).run(deleted=True).freed_bytes > 5 * MIB
+    assert GarbageCollector(node, clock).run(deleted=True).freed_bytes > 5 * MIB
     assert (files(node), verify(node).count) == ({"/kept": kept}, 0)
 
 
@@ -77,7 +77,7 @@ def test_compaction_needs_little_free_space(
     fill(small / "others")
     os.truncate(small / "others", (small / "others").stat().st_size - MIB)
     before = size_of_packs(small / "data")
-    assert Collector(node, clock).run().freed_bytes > 7 * MIB
+    assert GarbageCollector(node, clock).run().freed_bytes > 7 * MIB
     assert size_of_packs(small / "data") < before - 7 * MIB
     assert {path: get(node, path) for path in kept} == kept
 

@@ -29,7 +29,7 @@ from aeorsync.storage.changes.batch import (
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
@@ -341,7 +341,7 @@ def _collect_on_a_full_disk(wall: FakeClock) -> Act:
     def collect(repository: Repository) -> None:
         room = repository.store.disk_space
         with patch.object(room, "spare", lambda: 0), patch.object(room, "step", lambda: 3000):
-            Collector(repository, wall).run()
+            GarbageCollector(repository, wall).run()
 
     return collect
 
@@ -383,7 +383,7 @@ def _small(store: Store) -> None:
     store.do(lambda repository: repository.store._packs.seal(1))  # type: ignore[attr-defined]
     store.do(_export(store))
     store.wall.now += 2 * GRACE_MS
-    store.do(lambda repository: Collector(repository, store.wall).run())
+    store.do(lambda repository: GarbageCollector(repository, store.wall).run())
     store.do(_alone(snapshots.make_snapshot, "first", {}))
 
 
@@ -391,7 +391,7 @@ def _gives_back(repository: Repository, folder: Path) -> None:
     """Whatever a cut left behind goes with the next collection, and nothing else."""
     before = files(repository)
     repository.store._packs.seal(repository.store._packs.newest)  # type: ignore[attr-defined]
-    Collector(repository, FakeClock(2_000_000_000_000)).run()
+    GarbageCollector(repository, FakeClock(2_000_000_000_000)).run()
     assert files(repository) == before
     _require_sound(repository)
     size = sum(pack.stat().st_size for pack in (folder / "data/packs").glob("*.pack"))

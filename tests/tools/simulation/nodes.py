@@ -12,7 +12,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT, Reader
 from aeorsync.core.versions import Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import former_dots
-from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.repository import Repository
@@ -162,7 +162,7 @@ class Node:
 
     def collect(self) -> None:
         """Collect garbage."""
-        Collector(self.repository, self.clock).run()
+        GarbageCollector(self.repository, self.clock).run()
 
     # What is heard of commits
 

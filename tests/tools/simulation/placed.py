@@ -43,8 +43,13 @@ from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import ignore_progress
 from aeorsync.storage.changes.operations import last_deleted_version, undelete
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, NonQuarantiningSource
-from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.content.files import (
+    ChunkSource,
+    FileReader,
+    LostChunkError,
+    NonQuarantiningSource,
+)
+from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
 from aeorsync.storage.records.placement import Placement
@@ -81,7 +86,7 @@ class PlacedNode(Node):
     keeper: Rebalancer = field(init=False)
     leaving: Departure = field(init=False)
     source: ContentFetcher = field(init=False)
-    collector: Collector = field(init=False)
+    collector: GarbageCollector = field(init=False)
 
     def open(self) -> None:
         """Begin to live."""
@@ -92,7 +97,7 @@ class PlacedNode(Node):
         self.source = ContentFetcher(repository, self.ways)
         self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S)
         self.leaving = make_leaving(self)
-        self.collector = Collector(repository, self.clock)
+        self.collector = GarbageCollector(repository, self.clock)
 
     def write(
         self, operation: Callable[[Draft], object], seen: Claims | None = None
