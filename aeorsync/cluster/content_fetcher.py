@@ -3,7 +3,7 @@
     a chunk that was damaged or lost    is read from the disk again, in case the error was
                                         transient; otherwise it is fetched, verified and stored
     a chunk that belongs on other       is borrowed: it stays in memory while a client reads it,
-    nodes                               and is never stored (`storage.content.borrowed`)
+    nodes                               and is never stored (`storage.content.remote_chunks`)
 
 The first request goes to the node that sent the last chunks, or else to the nearest node. A node
 that lacks the chunks responds immediately. If a node sends nothing for `STALL_S`, the next node is

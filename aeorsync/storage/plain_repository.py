@@ -11,8 +11,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Writer
-from aeorsync.storage.content.borrowed import ContentPlacement, RemoteChunkCache
 from aeorsync.storage.content.files import FileReader, Upload
+from aeorsync.storage.content.remote_chunks import ContentPlacement, RemoteChunkCache
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.store.base import Change, Head, Store
 from aeorsync.storage.store.movable import refuse_moved

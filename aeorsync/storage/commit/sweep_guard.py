@@ -32,8 +32,8 @@ from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
-from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource, find_missing_chunks
+from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import Store
 
 T = TypeVar("T")

@@ -33,7 +33,7 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.replaced_versions import ConflictBases, retain_replaced_versions
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.sweep_guard import SweepGuard
-from aeorsync.storage.content.borrowed import ContentPlacement
+from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
 from aeorsync.storage.store.notes import Note, Notes, msgpack_encoding
 from aeorsync.storage.tree.snapshot_records import DAV_READS

@@ -20,8 +20,8 @@ from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
-from aeorsync.storage.content.borrowed import ContentPlacement, FullPlacement
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
+from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
 from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path

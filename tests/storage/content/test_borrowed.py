@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.content import borrowed
+from aeorsync.storage.content import remote_chunks
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST, StoredChunk
@@ -27,7 +27,7 @@ def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
 
 
 def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(borrowed, "MAX_CACHED_BYTES", 30)
+    monkeypatch.setattr(remote_chunks, "MAX_CACHED_BYTES", 30)
     shelf = memory_repository().chunk_source
     chunks = [StoredChunk(bytes([n]) * 32, 0, 10, b"x" * 10) for n in range(5)]
     shelf.cache_chunks(chunks[:3])
