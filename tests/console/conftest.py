@@ -66,7 +66,7 @@ def page(window: Window) -> Iterator[Page]:
 
 
 @pytest.fixture
-def stranger(other_window: Window) -> Iterator[Page]:
+def signed_out(other_window: Window) -> Iterator[Page]:
     """A blank page in a browser that is not signed in."""
     yield from other_window.strange()
 
@@ -74,7 +74,7 @@ def stranger(other_window: Window) -> Iterator[Page]:
 @pytest.fixture
 def troubles(request: pytest.FixtureRequest) -> Troubles:
     """The collector with which a test declares the browser errors that it expects."""
-    name = "other_window" if "stranger" in request.fixturenames else "window"
+    name = "other_window" if "signed_out" in request.fixturenames else "window"
     return request.getfixturevalue(name).troubles
 
 

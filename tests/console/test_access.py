@@ -121,7 +121,7 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
         assert locked.get("/files").status_code == 401
 
 
-def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, stranger: Page) -> None:
+def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: Page) -> None:
     go(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("Office computer")
@@ -133,10 +133,10 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, stranger: Pag
     ready = page.get_by_role("dialog", name="The key “Office computer” is ready")
     says(ready, "works only on this machine")
     link = ready.get_by_label("Sign-in link").inner_text()
-    stranger.goto(link)
-    says(stranger, "noor")
-    expect(stranger.get_by_text("Photos").first).to_be_visible()
-    expect(stranger.get_by_role("link", name="Maintenance")).to_have_count(0)
+    signed_out.goto(link)
+    says(signed_out, "noor")
+    expect(signed_out.get_by_text("Photos").first).to_be_visible()
+    expect(signed_out.get_by_role("link", name="Maintenance")).to_have_count(0)
 
 
 def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
@@ -158,7 +158,7 @@ def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
 
 
 def test_device_is_added_with_an_invitation_code(
-    page: Page, stranger: Page, node: NodeProcess
+    page: Page, signed_out: Page, node: NodeProcess
 ) -> None:
     go(page, "access")
     press(page, "Add device")
@@ -173,27 +173,27 @@ def test_device_is_added_with_an_invitation_code(
     audit(page, "device-code")
     found = re.fullmatch(r"aeorsync accept \S+ (\d+-\w+-\w+) ~/Photos", command)
     assert found
-    stranger.goto(f"{node.url}/console/#sign-in={found[1]}")
-    expect(stranger.get_by_text("Photos").first).to_be_visible()
-    expect(stranger.get_by_text("notes", exact=True)).to_have_count(0)
+    signed_out.goto(f"{node.url}/console/#sign-in={found[1]}")
+    expect(signed_out.get_by_text("Photos").first).to_be_visible()
+    expect(signed_out.get_by_text("notes", exact=True)).to_have_count(0)
     expect(dialog).to_be_hidden()
     expect(page.get_by_role("cell", name="Read Photos").first).to_be_visible()
 
 
 def test_invitation_code_is_accepted_in_the_sign_in_key_field(
-    stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("40[01]")
     code = client.post("/invitations", json={"path": "/notes"}).json()["code"]
-    stranger.goto(f"{node.url}/console/")
-    field = stranger.get_by_label("Key")
+    signed_out.goto(f"{node.url}/console/")
+    field = signed_out.get_by_label("Key")
     field.fill("1-rivr-lamp")
-    press(stranger, "Sign in")
-    says(stranger, "Did you mean river?")
+    press(signed_out, "Sign in")
+    says(signed_out, "Did you mean river?")
     field.fill(code)
-    press(stranger, "Sign in")
-    expect(stranger.get_by_role("link", name="ideas.md")).to_have_count(0)
-    expect(stranger.get_by_text("notes").first).to_be_visible()
+    press(signed_out, "Sign in")
+    expect(signed_out.get_by_role("link", name="ideas.md")).to_have_count(0)
+    expect(signed_out.get_by_text("notes").first).to_be_visible()
 
 
 def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(

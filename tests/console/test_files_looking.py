@@ -175,23 +175,23 @@ def shows(page: Page, name: str) -> None:
 
 
 def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
-    stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
+    signed_out: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     fill_album(client, folder)
-    sign_in(stranger, node, place=f"files{folder}")
-    expect(thumbnails(stranger)).to_have_count(len(NAMES))
-    expect(thumbnails(stranger).first).to_have_js_property("naturalWidth", 168)
-    look(stranger, "files-pictures")
-    with requests(stranger) as asked:
-        stranger.reload()
-        expect(thumbnails(stranger)).to_have_count(len(NAMES))
+    sign_in(signed_out, node, place=f"files{folder}")
+    expect(thumbnails(signed_out)).to_have_count(len(NAMES))
+    expect(thumbnails(signed_out).first).to_have_js_property("naturalWidth", 168)
+    look(signed_out, "files-pictures")
+    with requests(signed_out) as asked:
+        signed_out.reload()
+        expect(thumbnails(signed_out)).to_have_count(len(NAMES))
     assert not [one.url for one in asked if one.url.endswith(NAMES)]
-    press(stranger, "Sign out")
-    expect(stranger.get_by_label("Key")).to_be_visible()
+    press(signed_out, "Sign out")
+    expect(signed_out.get_by_label("Key")).to_be_visible()
     # Requests to one database are processed in order, so this one runs after the deletion.
     stores = """new Promise((resolve) => indexedDB.open("thumbnails").onsuccess =
         (event) => resolve(event.target.result.objectStoreNames.length))"""
-    assert stranger.evaluate(stores) == 0
+    assert signed_out.evaluate(stores) == 0
 
 
 def test_a_changed_picture_gets_a_new_thumbnail(

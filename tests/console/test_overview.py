@@ -36,21 +36,21 @@ def test_conflicts_are_counted_and_link_to_their_versions(
 
 
 def test_page_is_small_and_preloads_all_its_scripts_and_styles(
-    stranger: Page, node: NodeProcess
+    signed_out: Page, node: NodeProcess
 ) -> None:
     lengths: list[int] = []
-    session = stranger.context.new_cdp_session(stranger)
+    session = signed_out.context.new_cdp_session(signed_out)
     session.send("Network.enable")
     session.send("Network.clearBrowserCache")
     session.on(
         "Network.loadingFinished", lambda told: lengths.append(int(told["encodedDataLength"]))
     )
-    sign_in(stranger, node)
-    says(stranger, "Files and folders")
-    wait_until(lambda: stranger.evaluate("document.readyState") == "complete")
+    sign_in(signed_out, node)
+    says(signed_out, "Files and folders")
+    wait_until(lambda: signed_out.evaluate("document.readyState") == "complete")
     session.detach()
     assert sum(lengths) < MOST_BYTES
-    late = stranger.evaluate(
+    late = signed_out.evaluate(
         """() => {
             const known = [...document.querySelectorAll("link[href], script[src]")];
             const urls = new Set(known.map((one) => one.href ?? one.src));
@@ -67,14 +67,14 @@ def test_page_is_small_and_preloads_all_its_scripts_and_styles(
 
 
 def test_recent_changes_are_shown_on_load_and_update_live(
-    stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
+    signed_out: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     client.post("/files/mkdir", json={"path": f"{folder}-new"}).raise_for_status()
     put(client, f"{folder}/<i>before & co.txt", b"x")
-    sign_in(stranger, node)
-    news = stranger.get_by_role("main").get_by_role("list").filter(has_text="<i>before & co.txt")
+    sign_in(signed_out, node)
+    news = signed_out.get_by_role("main").get_by_role("list").filter(has_text="<i>before & co.txt")
     expect(news).to_be_visible()
     put(client, f"{folder}-new/just now.txt", b"x")
     expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
     news.get_by_role("link", name="just now.txt").click()
-    expect(stranger).to_have_url(re.compile(f"#/files{folder}-new"))
+    expect(signed_out).to_have_url(re.compile(f"#/files{folder}-new"))

@@ -27,86 +27,86 @@ def share(client: httpx.Client) -> Callable[..., str]:
 
 
 def test_shared_folder_can_be_browsed_and_downloaded(
-    stranger: Page, share: Callable[..., str]
+    signed_out: Page, share: Callable[..., str]
 ) -> None:
-    stranger.goto(share("/Photos", title="Summer <b>2026</b>"))
-    expect(stranger.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
-    expect(stranger.get_by_text("2 files")).to_have_count(2)
-    audit(stranger, "public-link-folder")
-    stranger.get_by_role("link", name="2026").click()
-    stranger.get_by_role("link", name="<b>bold & co.txt").click()
-    says(stranger, "a name that looks like markup")
-    expect(stranger.get_by_role("link", name="summer.svg")).to_be_visible()
-    audit(stranger, "public-link-file")
-    with stranger.expect_download() as begun:
-        press(stranger, "Download")
+    signed_out.goto(share("/Photos", title="Summer <b>2026</b>"))
+    expect(signed_out.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
+    expect(signed_out.get_by_text("2 files")).to_have_count(2)
+    audit(signed_out, "public-link-folder")
+    signed_out.get_by_role("link", name="2026").click()
+    signed_out.get_by_role("link", name="<b>bold & co.txt").click()
+    says(signed_out, "a name that looks like markup")
+    expect(signed_out.get_by_role("link", name="summer.svg")).to_be_visible()
+    audit(signed_out, "public-link-file")
+    with signed_out.expect_download() as begun:
+        press(signed_out, "Download")
     assert Path(begun.value.path()).read_bytes() == b"a name that looks like markup\n"
-    stranger.go_back()
-    stranger.go_back()
-    with stranger.expect_download() as begun:
-        press(stranger, "Download all")
+    signed_out.go_back()
+    signed_out.go_back()
+    with signed_out.expect_download() as begun:
+        press(signed_out, "Download all")
     assert begun.value.suggested_filename == "Photos.zip"
 
 
 def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
-    stranger: Page, share: Callable[..., str]
+    signed_out: Page, share: Callable[..., str]
 ) -> None:
     url = share("/notes")
     held: list[Route] = []
-    stranger.route(
+    signed_out.route(
         lambda asked: asked.partition("?")[0] == url,
         lambda way: way.continue_() if way.request.is_navigation_request() else held.append(way),
     )
-    stranger.goto(url)
-    says(stranger, "Loading…")
-    stranger.goto(f"{url}/shopping.txt")
-    expect(stranger.get_by_role("button", name="Download")).to_be_visible()
+    signed_out.goto(url)
+    says(signed_out, "Loading…")
+    signed_out.goto(f"{url}/shopping.txt")
+    expect(signed_out.get_by_role("button", name="Download")).to_be_visible()
 
 
 def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
-    stranger: Page, client: httpx.Client, folder: str, share: Callable[..., str]
+    signed_out: Page, client: httpx.Client, folder: str, share: Callable[..., str]
 ) -> None:
     files = [{"path": f"{folder}/{at}.txt", "chunks": []} for at in range(1010)]
     client.post("/blobs/commit", json={"files": files}).raise_for_status()
     held: list[Route] = []
-    stranger.route(re.compile(r"after=\d"), lambda way: held.append(way))  # noqa: PLW0108
-    with stranger.expect_request(re.compile(r"after=\d")):
-        stranger.goto(share(folder))
-    expect(stranger.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
-    says(stranger, "1,000 items so far")
-    stranger.get_by_label("Search by name").fill("999")
+    signed_out.route(re.compile(r"after=\d"), lambda way: held.append(way))  # noqa: PLW0108
+    with signed_out.expect_request(re.compile(r"after=\d")):
+        signed_out.goto(share(folder))
+    expect(signed_out.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
+    says(signed_out, "1,000 items so far")
+    signed_out.get_by_label("Search by name").fill("999")
     held[0].continue_()
-    says(stranger, "1,010 files")
-    expect(stranger.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
+    says(signed_out, "1,010 files")
+    expect(signed_out.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
 
 
 def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
-    stranger: Page, troubles: Troubles, share: Callable[..., str]
+    signed_out: Page, troubles: Troubles, share: Callable[..., str]
 ) -> None:
     troubles.expect("401")
-    stranger.goto(share("/notes", title="Our notes", password="süß"))
-    expect(stranger).to_have_title("Shared files")
-    stranger.get_by_label("Password").fill("no")
-    press(stranger, "Open")
-    says(stranger, "Incorrect password.")
-    audit(stranger, "public-link-password")
-    stranger.get_by_label("Password").fill("süß")
-    press(stranger, "Open")
-    expect(stranger.get_by_role("link", name="shopping.txt")).to_be_visible()
-    stranger.reload()
-    expect(stranger.get_by_role("link", name="shopping.txt")).to_be_visible()
+    signed_out.goto(share("/notes", title="Our notes", password="süß"))
+    expect(signed_out).to_have_title("Shared files")
+    signed_out.get_by_label("Password").fill("no")
+    press(signed_out, "Open")
+    says(signed_out, "Incorrect password.")
+    audit(signed_out, "public-link-password")
+    signed_out.get_by_label("Password").fill("süß")
+    press(signed_out, "Open")
+    expect(signed_out.get_by_role("link", name="shopping.txt")).to_be_visible()
+    signed_out.reload()
+    expect(signed_out.get_by_role("link", name="shopping.txt")).to_be_visible()
 
 
 def test_files_are_uploaded_through_an_upload_link(
-    stranger: Page, client: httpx.Client, folder: str, share: Callable[..., str]
+    signed_out: Page, client: httpx.Client, folder: str, share: Callable[..., str]
 ) -> None:
-    stranger.goto(share(folder, title="Photos for the yearbook", hand_in=True))
-    stranger.get_by_label("Your name").fill("Noor")
+    signed_out.goto(share(folder, title="Photos for the yearbook", hand_in=True))
+    signed_out.get_by_label("Your name").fill("Noor")
     files = [{"name": "a.jpg", "mimeType": "image/jpeg", "buffer": text} for text in (b"1", b"2")]
-    stranger.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
-    expect(stranger.get_by_text("Uploaded", exact=True)).to_have_count(2)
-    says(stranger, "The folder’s owner decides who else can see them.")  # noqa: RUF001
-    audit(stranger, "public-link-hand-in")
+    signed_out.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
+    expect(signed_out.get_by_text("Uploaded", exact=True)).to_have_count(2)
+    says(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
+    audit(signed_out, "public-link-hand-in")
     assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
 
@@ -150,19 +150,19 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
 
 
 def test_rejected_file_is_reported_as_not_uploaded(
-    stranger: Page, folder: str, share: Callable[..., str], troubles: Troubles
+    signed_out: Page, folder: str, share: Callable[..., str], troubles: Troubles
 ) -> None:
     troubles.expect("status of [45]")
-    stranger.goto(share(folder, hand_in=True, space=10))
+    signed_out.goto(share(folder, hand_in=True, space=10))
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
-    stranger.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
-    expect(stranger.locator("#said")).to_have_text("Not uploaded: 1 file.")
+    signed_out.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
+    expect(signed_out.locator("#said")).to_have_text("Not uploaded: 1 file.")
 
 
 def test_right_to_left_override_in_a_file_name_is_masked(
-    stranger: Page, share: Callable[..., str], client: httpx.Client, folder: str
+    signed_out: Page, share: Callable[..., str], client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
-    stranger.goto(share(folder))
-    stranger.get_by_role("link", name="letter\ufffdtxt.exe").click(timeout=5000)
-    expect(stranger.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()
+    signed_out.goto(share(folder))
+    signed_out.get_by_role("link", name="letter\ufffdtxt.exe").click(timeout=5000)
+    expect(signed_out.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()

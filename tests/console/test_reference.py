@@ -9,16 +9,16 @@ from tests.support.nodes import NodeProcess
 
 
 def test_reference_page_has_working_anchors_and_covers_the_openapi_document(
-    stranger: Page, node: NodeProcess
+    signed_out: Page, node: NodeProcess
 ) -> None:
     api = httpx.get(f"{node.url}/openapi.json").json()
-    stranger.goto(f"{node.url}/console/api.html#post_files_copy")
-    expect(stranger.get_by_role("heading", name="POST /files/copy")).to_be_in_viewport()
-    stranger.get_by_role("link", name="CopyRequest").click()
-    expect(stranger.get_by_role("heading", name="CopyRequest")).to_be_in_viewport()
-    expect(stranger.locator("#CopyRequest")).to_contain_text(re.compile(r"paths \[string\]"))
-    expect(stranger.get_by_role("heading", name="Schemas")).to_be_visible()
-    shown = stranger.evaluate(
+    signed_out.goto(f"{node.url}/console/api.html#post_files_copy")
+    expect(signed_out.get_by_role("heading", name="POST /files/copy")).to_be_in_viewport()
+    signed_out.get_by_role("link", name="CopyRequest").click()
+    expect(signed_out.get_by_role("heading", name="CopyRequest")).to_be_in_viewport()
+    expect(signed_out.locator("#CopyRequest")).to_contain_text(re.compile(r"paths \[string\]"))
+    expect(signed_out.get_by_role("heading", name="Schemas")).to_be_visible()
+    shown = signed_out.evaluate(
         "Object.fromEntries([...document.querySelectorAll('section')]"
         ".map((one) => [one.id, one.textContent]))"
     )
@@ -41,5 +41,5 @@ def test_reference_page_has_working_anchors_and_covers_the_openapi_document(
         if word.replace("`", "") not in shown[name]
     ]
     assert missing == []
-    places = stranger.evaluate("[...document.links].map((one) => one.hash.slice(1))")
+    places = signed_out.evaluate("[...document.links].map((one) => one.hash.slice(1))")
     assert set(places) - {""} <= shown.keys()

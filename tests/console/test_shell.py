@@ -36,37 +36,37 @@ def heading(page: Page, text: str) -> None:
 
 
 def test_user_signs_in_with_a_key_and_signs_out(
-    stranger: Page, node: NodeProcess, troubles: Troubles
+    signed_out: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
-    stranger.goto(node.url)
-    key = stranger.get_by_label("Key")
+    signed_out.goto(node.url)
+    key = signed_out.get_by_label("Key")
     expect(key).to_be_focused()
-    audit(stranger, "sign-in")
+    audit(signed_out, "sign-in")
     key.fill("aeor_k_wrong")
     key.press("Enter")
-    expect(stranger.get_by_role("alert")).to_contain_text("key is invalid or has been revoked")
+    expect(signed_out.get_by_role("alert")).to_contain_text("key is invalid or has been revoked")
     key.fill(f"  {node.key} ")
     key.press("Enter")
-    heading(stranger, "Your files are stored only on this node.")
-    press(stranger, "Sign out")
+    heading(signed_out, "Your files are stored only on this node.")
+    press(signed_out, "Sign out")
     expect(key).to_be_visible()
-    stranger.reload()
+    signed_out.reload()
     expect(key).to_be_visible()
 
 
 def test_sign_in_link_works_once_and_is_removed_from_the_url(
-    stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
     link = client.post("/console/links").raise_for_status().json()["url"]
-    stranger.goto(link)
-    heading(stranger, "Your files are stored only on this node.")
-    expect(stranger).to_have_url(f"{node.url}/console/")
-    press(stranger, "Sign out")
-    expect(stranger.get_by_label("Key")).to_be_visible()
-    stranger.goto(link)
-    expect(stranger.get_by_role("alert")).to_contain_text(
+    signed_out.goto(link)
+    heading(signed_out, "Your files are stored only on this node.")
+    expect(signed_out).to_have_url(f"{node.url}/console/")
+    press(signed_out, "Sign out")
+    expect(signed_out.get_by_label("Key")).to_be_visible()
+    signed_out.goto(link)
+    expect(signed_out.get_by_role("alert")).to_contain_text(
         "This link has expired or was already used"
     )
 
@@ -123,19 +123,19 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
-    stranger: Page, mortal: NodeProcess, troubles: Troubles
+    signed_out: Page, mortal: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_|503|502")
-    sign_in(stranger, mortal)
-    heading(stranger, "Your files are stored only on this node.")
-    away = stranger.get_by_text("The node is not responding")
+    sign_in(signed_out, mortal)
+    heading(signed_out, "Your files are stored only on this node.")
+    away = signed_out.get_by_text("The node is not responding")
     mortal.kill()
     expect(away).to_be_visible()
-    stranger.get_by_role("link", name="Cluster").click()
+    signed_out.get_by_role("link", name="Cluster").click()
     mortal.start()
-    says(stranger, "Root hash")
-    go(stranger, "cluster?add")
-    address = stranger.get_by_label("Address the new node uses to reach this node")
+    says(signed_out, "Root hash")
+    go(signed_out, "cluster?add")
+    address = signed_out.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     expect(away).to_be_hidden()
     mortal.kill()
@@ -145,45 +145,45 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     expect(address).to_have_value("https://files.example")
     with mortal.client() as client:
         put(client, "/after.txt", b"x")
-    stranger.keyboard.press("Escape")
-    stranger.get_by_role("link", name="Overview").click()
-    expect(stranger.get_by_role("link", name="after.txt")).to_be_visible()
+    signed_out.keyboard.press("Escape")
+    signed_out.get_by_role("link", name="Overview").click()
+    expect(signed_out.get_by_role("link", name="after.txt")).to_be_visible()
 
 
 def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
-    stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
     made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
-    sign_in(stranger, node, made["api_key"])
-    stranger.get_by_role("link", name="Add node").click()
-    address = stranger.get_by_label("Address the new node uses to reach this node")
+    sign_in(signed_out, node, made["api_key"])
+    signed_out.get_by_role("link", name="Add node").click()
+    address = signed_out.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     client.delete(f"/auth/keys/admin/{made['key_id']}").raise_for_status()
-    again = stranger.get_by_role("dialog", name="Sign in again")
+    again = signed_out.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
     expect(address).to_have_value("https://files.example")
     again.get_by_label("Key").fill(node.key or "")
     press(again, "Sign in")
     expect(again).to_be_hidden()
-    expect(stranger.locator("#account")).to_contain_text("Full access")
+    expect(signed_out.locator("#account")).to_contain_text("Full access")
     expect(address).to_have_value("https://files.example")
 
 
 def test_signing_in_again_applies_to_all_windows(
-    stranger: Page, node: NodeProcess, troubles: Troubles
+    signed_out: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
-    sign_in(stranger, node)
-    other = stranger.context.new_page()
+    sign_in(signed_out, node)
+    other = signed_out.context.new_page()
     other.goto(f"{node.url}/console/#/cluster?add")
     address = other.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
-    press(stranger, "Sign out")
+    press(signed_out, "Sign out")
     again = other.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
-    stranger.get_by_label("Key").fill(node.key or "")
-    press(stranger, "Sign in")
+    signed_out.get_by_label("Key").fill(node.key or "")
+    press(signed_out, "Sign in")
     expect(again).to_be_hidden()
     expect(address).to_have_value("https://files.example")
 
