@@ -72,7 +72,7 @@ def signed_out(other_window: Window) -> Iterator[Page]:
 
 
 @pytest.fixture
-def troubles(request: pytest.FixtureRequest) -> Troubles:
+def browser_errors(request: pytest.FixtureRequest) -> Troubles:
     """The collector with which a test declares the browser errors that it expects."""
     name = "other_window" if "signed_out" in request.fixturenames else "window"
     return request.getfixturevalue(name).troubles

@@ -181,9 +181,9 @@ def test_device_is_added_with_an_invitation_code(
 
 
 def test_invitation_code_is_accepted_in_the_sign_in_key_field(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
 ) -> None:
-    troubles.expect("40[01]")
+    browser_errors.expect("40[01]")
     code = client.post("/invitations", json={"path": "/notes"}).json()["code"]
     signed_out.goto(f"{node.url}/console/")
     field = signed_out.get_by_label("Key")

@@ -324,9 +324,13 @@ def policies(client: httpx.Client) -> list[dict[str, Any]]:
 
 
 def test_folder_policy_is_validated_created_and_removed(
-    page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client, troubles: Troubles
+    page: Page,
+    node: NodeProcess,
+    second: NodeProcess,
+    client: httpx.Client,
+    browser_errors: Troubles,
 ) -> None:
-    troubles.expect("400")
+    browser_errors.expect("400")
     go(page, "cluster")
     press(page, "Add policy")
     dialog = page.get_by_role("dialog")

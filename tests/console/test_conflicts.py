@@ -240,9 +240,9 @@ def test_version_heading_is_wide_enough_in_a_medium_window(
 
 
 def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
-    page: Page, client: httpx.Client, folder: str, troubles: Troubles
+    page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
-    troubles.expect("412")
+    browser_errors.expect("412")
     for name in ("a.txt", "b.txt"):
         disagree(client, f"{folder}/{name}")
     opened(page)

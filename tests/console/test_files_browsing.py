@@ -340,9 +340,9 @@ def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
 
 @pytest.mark.parametrize("count", [3, 510], ids=["short", "long"])
 def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
-    page: Page, client: httpx.Client, folder: str, troubles: Troubles, count: int
+    page: Page, client: httpx.Client, folder: str, browser_errors: Troubles, count: int
 ) -> None:
-    troubles.expect("404")
+    browser_errors.expect("404")
     inner = f"{folder}/outer/inner"
     fill(client, inner, count)
     visit(page, inner, count)
@@ -358,9 +358,9 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
 
 
 def test_missing_folder_shows_not_found_and_links_to_its_parent(
-    page: Page, troubles: Troubles
+    page: Page, browser_errors: Troubles
 ) -> None:
-    troubles.expect("404")
+    browser_errors.expect("404")
     go(page, "files/notes/gone")
     expect(page.get_by_role("heading", name="Folder not found")).to_be_visible()
     expect(page.get_by_role("link", name="Up to notes")).to_be_visible()

@@ -47,9 +47,9 @@ def test_renamed_file_keeps_the_focus(here: Page) -> None:
 
 
 def test_rename_rejects_an_existing_name_and_can_be_undone(
-    here: Page, client: httpx.Client, folder: str, troubles: Troubles
+    here: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
-    troubles.expect("409")
+    browser_errors.expect("409")
     act(here, "a.txt", "Rename")
     here.get_by_label("New name").fill("b.txt")
     press(here, "Rename")
@@ -232,9 +232,9 @@ def test_holding_the_delete_key_deletes_only_one_file(
 
 
 def test_rename_error_is_shown_even_after_its_dialog_was_closed(
-    here: Page, troubles: Troubles
+    here: Page, browser_errors: Troubles
 ) -> None:
-    troubles.expect("409")
+    browser_errors.expect("409")
     held: list[Route] = []
     here.route("**/a.txt", lambda route: held.append(route))  # noqa: PLW0108
     act(here, "a.txt", "Rename")

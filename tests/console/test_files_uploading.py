@@ -222,9 +222,9 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
 
 
 def test_upload_resumes_after_a_connection_failure(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path, troubles: Troubles
+    here: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: Troubles
 ) -> None:
-    troubles.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
+    browser_errors.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
     broken = [True]
 
     def line(route: Route) -> None:
@@ -265,9 +265,9 @@ def test_after_a_reload_only_the_rest_is_sent(
 
 
 def test_rejected_file_does_not_block_other_uploads(
-    here: Page, client: httpx.Client, folder: str, trip: Path, troubles: Troubles
+    here: Page, client: httpx.Client, folder: str, trip: Path, browser_errors: Troubles
 ) -> None:
-    troubles.expect("status of 40")
+    browser_errors.expect("status of 40")
     (trip / "day 1" / "tab\there.txt").write_bytes(b"x")
     drop(here, trip)
     row = uploads(here).get_by_role("listitem").filter(has_text="control character")
@@ -326,9 +326,9 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(here: Page, tmp_p
 
 
 def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
-    here: Page, mine: Path, troubles: Troubles
+    here: Page, mine: Path, browser_errors: Troubles
 ) -> None:
-    troubles.expect("ERR_UPLOAD_FILE_CHANGED")
+    browser_errors.expect("ERR_UPLOAD_FILE_CHANGED")
 
     def save(route: Route) -> None:
         large(mine, 100)
@@ -341,9 +341,9 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(
-    here: Page, mine: Path, troubles: Troubles
+    here: Page, mine: Path, browser_errors: Troubles
 ) -> None:
-    troubles.expect("ERR_FAILED")
+    browser_errors.expect("ERR_FAILED")
     here.reload()
     here.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
     choose(here, "Files", mine)

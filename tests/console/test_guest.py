@@ -91,9 +91,9 @@ def test_limited_key_sees_and_resolves_only_permitted_conflicts(
 
 
 def test_limited_key_sees_history_only_of_readable_files(
-    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, troubles: Troubles
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
-    troubles.expect("404")
+    browser_errors.expect("404")
     for path in ("/guest/plan.md", f"{folder}/plan.md"):
         put(ada, path, b"Hedge, 14 m")
         put(client, path, b"Hedge, 12 m")

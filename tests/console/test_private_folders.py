@@ -72,9 +72,9 @@ def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str
 
 
 def test_folder_url_of_the_marker_file_shows_the_private_folder(
-    page: Page, folder: str, troubles: Troubles
+    page: Page, folder: str, browser_errors: Troubles
 ) -> None:
-    troubles.expect("40[04]")
+    browser_errors.expect("40[04]")
     go(page, f"files{folder}/diary")
     expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
 
@@ -110,9 +110,9 @@ def test_store_cannot_be_renamed_or_used_as_a_move_destination(
 
 
 def test_marker_file_and_store_are_deleted_and_restored_together(
-    here: Page, client: httpx.Client, folder: str, troubles: Troubles
+    here: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
-    troubles.expect("404.*kdf.json")
+    browser_errors.expect("404.*kdf.json")
     offered(here, "diary")
     here.get_by_role("menuitem", name="Delete").click()
     says(here, "Deleted diary.")

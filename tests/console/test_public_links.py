@@ -81,9 +81,9 @@ def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
 
 
 def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
-    signed_out: Page, troubles: Troubles, share: Callable[..., str]
+    signed_out: Page, browser_errors: Troubles, share: Callable[..., str]
 ) -> None:
-    troubles.expect("401")
+    browser_errors.expect("401")
     signed_out.goto(share("/notes", title="Our notes", password="süß"))
     expect(signed_out).to_have_title("Shared files")
     signed_out.get_by_label("Password").fill("no")
@@ -150,9 +150,9 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
 
 
 def test_rejected_file_is_reported_as_not_uploaded(
-    signed_out: Page, folder: str, share: Callable[..., str], troubles: Troubles
+    signed_out: Page, folder: str, share: Callable[..., str], browser_errors: Troubles
 ) -> None:
-    troubles.expect("status of [45]")
+    browser_errors.expect("status of [45]")
     signed_out.goto(share(folder, hand_in=True, space=10))
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
     signed_out.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]

@@ -36,9 +36,9 @@ def heading(page: Page, text: str) -> None:
 
 
 def test_user_signs_in_with_a_key_and_signs_out(
-    signed_out: Page, node: NodeProcess, troubles: Troubles
+    signed_out: Page, node: NodeProcess, browser_errors: Troubles
 ) -> None:
-    troubles.expect("401")
+    browser_errors.expect("401")
     signed_out.goto(node.url)
     key = signed_out.get_by_label("Key")
     expect(key).to_be_focused()
@@ -56,9 +56,9 @@ def test_user_signs_in_with_a_key_and_signs_out(
 
 
 def test_sign_in_link_works_once_and_is_removed_from_the_url(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
 ) -> None:
-    troubles.expect("401")
+    browser_errors.expect("401")
     link = client.post("/console/links").raise_for_status().json()["url"]
     signed_out.goto(link)
     heading(signed_out, "Your files are stored only on this node.")
@@ -123,9 +123,9 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
-    signed_out: Page, mortal: NodeProcess, troubles: Troubles
+    signed_out: Page, mortal: NodeProcess, browser_errors: Troubles
 ) -> None:
-    troubles.expect("ERR_|503|502")
+    browser_errors.expect("ERR_|503|502")
     sign_in(signed_out, mortal)
     heading(signed_out, "Your files are stored only on this node.")
     away = signed_out.get_by_text("The node is not responding")
@@ -151,9 +151,9 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
 
 
 def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
-    signed_out: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
+    signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: Troubles
 ) -> None:
-    troubles.expect("401")
+    browser_errors.expect("401")
     made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
     sign_in(signed_out, node, made["api_key"])
     signed_out.get_by_role("link", name="Add node").click()
@@ -171,9 +171,9 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
 
 
 def test_signing_in_again_applies_to_all_windows(
-    signed_out: Page, node: NodeProcess, troubles: Troubles
+    signed_out: Page, node: NodeProcess, browser_errors: Troubles
 ) -> None:
-    troubles.expect("401")
+    browser_errors.expect("401")
     sign_in(signed_out, node)
     other = signed_out.context.new_page()
     other.goto(f"{node.url}/console/#/cluster?add")
@@ -209,8 +209,8 @@ def test_background_tab_closes_its_event_stream(page: Page, node: NodeProcess) -
     wait_until(lambda: tab.evaluate("window.isClosed"))
 
 
-def test_failed_sign_out_on_a_phone_is_reported(page: Page, troubles: Troubles) -> None:
-    troubles.expect("ERR_FAILED")
+def test_failed_sign_out_on_a_phone_is_reported(page: Page, browser_errors: Troubles) -> None:
+    browser_errors.expect("ERR_FAILED")
     page.set_viewport_size(PHONE)
     page.route("**/console/session", lambda route: route.abort())
     page.get_by_role("button", name="More", exact=True).click()
