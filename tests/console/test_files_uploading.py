@@ -27,7 +27,7 @@ FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
 
 
 @pytest.fixture
-def here(page: Page, folder: str) -> Page:
+def folder_page(page: Page, folder: str) -> Page:
     """The page of the test's folder."""
     go(page, f"files{folder}")
     expect(page.get_by_role("heading", name="This folder is empty")).to_be_visible()
@@ -81,14 +81,14 @@ def large(path: Path, size: int) -> Path:
 
 
 def test_upload_preserves_content_and_modification_time(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     film, empty = large(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
     empty.touch()
-    choose(here, "Files", film, empty)
-    expect(stored(here, 2)).to_be_visible()
-    expect(here.get_by_role("link", name="film.bin")).to_be_visible()
-    look(here, "files-uploaded")
+    choose(folder_page, "Files", film, empty)
+    expect(stored(folder_page, 2)).to_be_visible()
+    expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
+    look(folder_page, "files-uploaded")
     reply = client.get(f"/files{folder}/film.bin")
     assert reply.content == film.read_bytes()
     assert reply.headers["X-AeorSync-Mtime"] == str(AT_MS)
@@ -96,55 +96,63 @@ def test_upload_preserves_content_and_modification_time(
 
 
 def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     film = large(tmp_path / "film.bin", 2 * MIB)
     put(client, f"{folder}-elsewhere", film.read_bytes())
-    with requests(here) as asked:
-        choose(here, "Files", film)
-        expect(stored(here, 1)).to_be_visible()
+    with requests(folder_page) as asked:
+        choose(folder_page, "Files", film)
+        expect(stored(folder_page, 1)).to_be_visible()
     assert any(one.url.endswith("/blobs/check") for one in asked)
     assert not any(SENDING.search(one.url) for one in asked)
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
-    here: Page, client: httpx.Client, folder: str, trip: Path
+    folder_page: Page, client: httpx.Client, folder: str, trip: Path
 ) -> None:
-    choose(here, "Upload folder", trip)
-    expect(stored(here, 15)).to_be_visible()
+    choose(folder_page, "Upload folder", trip)
+    expect(stored(folder_page, 15)).to_be_visible()
     assert set(sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
-    choose(here, "Upload folder", trip)
+    choose(folder_page, "Upload folder", trip)
     expect(
-        uploads(here).get_by_role("heading", name="15 files already up to date")
+        uploads(folder_page).get_by_role("heading", name="15 files already up to date")
     ).to_be_visible()
 
 
-def test_small_files_do_not_wait_for_large_ones(here: Page, tmp_path: Path) -> None:
-    here.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
+def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Path) -> None:
+    folder_page.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
     films = [large(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
-    choose(here, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20))
-    expect(uploads(here).get_by_role("heading", name="2 of 6 files uploaded")).to_be_visible()
-    press(here, "Cancel all uploads")
+    choose(
+        folder_page, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20)
+    )
+    expect(
+        uploads(folder_page).get_by_role("heading", name="2 of 6 files uploaded")
+    ).to_be_visible()
+    press(folder_page, "Cancel all uploads")
 
 
 def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
-    here: Page, client: httpx.Client, folder: str, trip: Path, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, trip: Path, tmp_path: Path
 ) -> None:
     single = large(tmp_path / "single.txt", 10)
-    drop(here, trip, single)
-    expect(stored(here, 16)).to_be_visible()
+    drop(folder_page, trip, single)
+    expect(stored(folder_page, 16)).to_be_visible()
     assert len(sizes(client, folder)) == 16
-    here.get_by_role("link", name="Trip").click()
-    expect(here.get_by_role("link", name="nothing yet")).to_be_visible()
+    folder_page.get_by_role("link", name="Trip").click()
+    expect(folder_page.get_by_role("link", name="nothing yet")).to_be_visible()
 
 
 def test_file_dropped_on_a_folder_is_uploaded_into_it(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     client.post("/files/mkdir", json={"path": f"{folder}/inner"}).raise_for_status()
-    drop(here, large(tmp_path / "a.txt", 10), onto=here.get_by_role("link", name="inner"))
-    expect(stored(here, 1)).to_be_visible()
+    drop(
+        folder_page,
+        large(tmp_path / "a.txt", 10),
+        onto=folder_page.get_by_role("link", name="inner"),
+    )
+    expect(stored(folder_page, 1)).to_be_visible()
     assert sizes(client, folder) == {"inner/a.txt": 10}
 
 
@@ -161,68 +169,73 @@ def answer(page: Page, what: str) -> None:
 
 
 def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
-    here: Page, client: httpx.Client, folder: str, mine: Path
+    folder_page: Page, client: httpx.Client, folder: str, mine: Path
 ) -> None:
     put(client, f"{folder}/a.txt", b"theirs")
-    choose(here, "Files", mine)
-    answer(here, "Skip")
-    expect(uploads(here)).to_be_hidden()
+    choose(folder_page, "Files", mine)
+    answer(folder_page, "Skip")
+    expect(uploads(folder_page)).to_be_hidden()
     assert sizes(client, folder) == {"a.txt": 6}
     second = mine.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
-    choose(here, "Files", mine, second)
-    answer(here, "Keep both")
-    expect(stored(here, 2)).to_be_visible()
+    choose(folder_page, "Files", mine, second)
+    answer(folder_page, "Keep both")
+    expect(stored(folder_page, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in sizes(client, folder)}
     assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
 
 
 def test_replacing_a_file_by_upload_can_be_undone(
-    here: Page, ada: httpx.Client, folder: str, mine: Path
+    folder_page: Page, ada: httpx.Client, folder: str, mine: Path
 ) -> None:
     put(ada, f"{folder}/a.txt", b"theirs")
-    choose(here, "Files", mine)
-    answer(here, "Replace")
-    expect(stored(here, 1)).to_be_visible()
-    says(here, "Replaced a.txt.")
+    choose(folder_page, "Files", mine)
+    answer(folder_page, "Replace")
+    expect(stored(folder_page, 1)).to_be_visible()
+    says(folder_page, "Replaced a.txt.")
     assert (read(ada, f"{folder}/a.txt"), sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
-    press(here, "Undo")
-    says(here, "Restored the previous version of a.txt.")
+    press(folder_page, "Undo")
+    says(folder_page, "Restored the previous version of a.txt.")
     assert read(ada, f"{folder}/a.txt") == b"theirs"
 
 
 def test_concurrent_write_during_an_upload_becomes_a_conflict(
-    here: Page, client: httpx.Client, folder: str, mine: Path
+    folder_page: Page, client: httpx.Client, folder: str, mine: Path
 ) -> None:
 
     def write(route: Route) -> None:
         put(client, f"{folder}/a.txt", b"theirs")
         route.continue_()
 
-    here.route("**/blobs/commit", write)
-    choose(here, "Files", mine)
-    says(uploads(here), "Both versions are kept")
+    folder_page.route("**/blobs/commit", write)
+    choose(folder_page, "Files", mine)
+    says(uploads(folder_page), "Both versions are kept")
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
 
 
 def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    here.route(SENDING, lambda _: None)  # block all content uploads
-    choose(here, "Files", large(tmp_path / "film.bin", 2 * MIB), large(tmp_path / "b.bin", 1000))
-    panel = uploads(here)
+    folder_page.route(SENDING, lambda _: None)  # block all content uploads
+    choose(
+        folder_page,
+        "Files",
+        large(tmp_path / "film.bin", 2 * MIB),
+        large(tmp_path / "b.bin", 1000),
+    )
+    panel = uploads(folder_page)
     press(panel, "Pause uploads")
     says(panel, "Paused.")
     press(panel, "Cancel upload of b.bin")
-    here.unroute(SENDING)
+    folder_page.unroute(SENDING)
     press(panel, "Resume uploads")
-    expect(stored(here, 1)).to_be_visible()
+    expect(stored(folder_page, 1)).to_be_visible()
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_upload_resumes_after_a_connection_failure(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
     broken = [True]
@@ -230,54 +243,56 @@ def test_upload_resumes_after_a_connection_failure(
     def line(route: Route) -> None:
         route.abort("internetdisconnected") if broken else route.continue_()
 
-    here.route("**/blobs/**", line)
-    choose(here, "Files", large(tmp_path / "film.bin", 2 * MIB))
-    says(uploads(here), "The upload will resume automatically.")
+    folder_page.route("**/blobs/**", line)
+    choose(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
+    says(uploads(folder_page), "The upload will resume automatically.")
     broken.clear()
-    expect(stored(here, 1)).to_be_visible()
+    expect(stored(folder_page, 1)).to_be_visible()
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_after_a_reload_only_the_rest_is_sent(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    film, panel = large(tmp_path / "film.bin", 10 * MIB), uploads(here)
-    here.route(SENDING, lambda _: None)
-    here.route(SENDING, lambda route: route.continue_(), times=1)
-    choose(here, "Files", film)
+    film, panel = large(tmp_path / "film.bin", 10 * MIB), uploads(folder_page)
+    folder_page.route(SENDING, lambda _: None)
+    folder_page.route(SENDING, lambda route: route.continue_(), times=1)
+    choose(folder_page, "Files", film)
     expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
-    here.once("dialog", lambda dialog: dialog.accept())
-    here.reload()
-    here.unroute(SENDING)
+    folder_page.once("dialog", lambda dialog: dialog.accept())
+    folder_page.reload()
+    folder_page.unroute(SENDING)
     says(panel, "film.bin did not finish uploading")
-    look(here, "files-unfinished")
-    with requests(here) as asked:
-        with here.expect_file_chooser() as chooser:
+    look(folder_page, "files-unfinished")
+    with requests(folder_page) as asked:
+        with folder_page.expect_file_chooser() as chooser:
             press(panel, "Select again")
         chooser.value.set_files(film)
-        expect(stored(here, 1)).to_be_visible()
+        expect(stored(folder_page, 1)).to_be_visible()
     sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if SENDING.search(one.url)]
     assert 0 < sum(sent) < 3 * MIB
     assert sizes(client, folder) == {"film.bin": 10 * MIB}
-    here.reload()
-    expect(here.get_by_role("link", name="film.bin")).to_be_visible()
+    folder_page.reload()
+    expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
     expect(panel).to_be_hidden()
 
 
 def test_rejected_file_does_not_block_other_uploads(
-    here: Page, client: httpx.Client, folder: str, trip: Path, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, trip: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("status of 40")
     (trip / "day 1" / "tab\there.txt").write_bytes(b"x")
-    drop(here, trip)
-    row = uploads(here).get_by_role("listitem").filter(has_text="control character")
+    drop(folder_page, trip)
+    row = uploads(folder_page).get_by_role("listitem").filter(has_text="control character")
     expect(row).to_be_visible()
-    expect(uploads(here).get_by_role("heading", name="15 of 16 files uploaded")).to_be_visible()
+    expect(
+        uploads(folder_page).get_by_role("heading", name="15 of 16 files uploaded")
+    ).to_be_visible()
     assert len(sizes(client, folder)) == 15
 
 
 def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
-    here: Page, trip: Path
+    folder_page: Page, trip: Path
 ) -> None:
     one_is_locked = """() => {
         const { webkitGetAsEntry } = DataTransferItem.prototype;
@@ -297,36 +312,38 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
             Object.assign(kind, { createReader });
         };
     }"""
-    with altered(here, one_is_locked):
-        drop(here, trip)
-        expect(stored(here, 15)).to_be_visible()
-    expect(uploads(here).get_by_role("alert")).to_contain_text("Not uploaded")
-    expect(uploads(here).get_by_role("alert")).to_contain_text("nothing yet")
-    press(uploads(here), "Close upload panel")
-    expect(uploads(here)).to_be_hidden()
+    with altered(folder_page, one_is_locked):
+        drop(folder_page, trip)
+        expect(stored(folder_page, 15)).to_be_visible()
+    expect(uploads(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
+    expect(uploads(folder_page).get_by_role("alert")).to_contain_text("nothing yet")
+    press(uploads(folder_page), "Close upload panel")
+    expect(uploads(folder_page)).to_be_hidden()
 
 
-def test_device_sleep_does_not_inflate_the_estimated_time_left(here: Page, tmp_path: Path) -> None:
+def test_device_sleep_does_not_inflate_the_estimated_time_left(
+    folder_page: Page, tmp_path: Path
+) -> None:
     held: list[Route] = []
-    here.route(SENDING, lambda route: held.append(route))  # noqa: PLW0108
-    choose(here, "Files", large(tmp_path / "film.bin", 10 * MIB))
-    panel = uploads(here)
+    folder_page.route(SENDING, lambda route: held.append(route))  # noqa: PLW0108
+    choose(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
+    panel = uploads(folder_page)
     expect(panel.get_by_text(re.compile(r"^0 bytes of 10 MB"))).not_to_have_count(0)
-    wait_until(lambda: here.title() and held)
+    wait_until(lambda: folder_page.title() and held)
     eight_hours_later = """() => {
         const { now } = Date;
         Date.now = () => now() + 8 * 3_600_000;
         return () => (Date.now = now);
     }"""
-    with altered(here, eight_hours_later):
+    with altered(folder_page, eight_hours_later):
         held[0].continue_()
         expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
         assert panel.get_by_text("minutes left").count() == 0
-    press(here, "Cancel all uploads")
+    press(folder_page, "Cancel all uploads")
 
 
 def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
-    here: Page, mine: Path, browser_errors: Troubles
+    folder_page: Page, mine: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_UPLOAD_FILE_CHANGED")
 
@@ -335,17 +352,17 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
         route.continue_()
 
     mine.write_bytes(os.urandom(50))
-    here.route("**/blobs/check", save, times=1)
-    choose(here, "Files", mine)
-    says(uploads(here), "it was modified or removed")
+    folder_page.route("**/blobs/check", save, times=1)
+    choose(folder_page, "Files", mine)
+    says(uploads(folder_page), "it was modified or removed")
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(
-    here: Page, mine: Path, browser_errors: Troubles
+    folder_page: Page, mine: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_FAILED")
-    here.reload()
-    here.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
-    choose(here, "Files", mine)
-    press(here, "Retry a.txt")
-    expect(stored(here, 1)).to_be_visible()
+    folder_page.reload()
+    folder_page.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
+    choose(folder_page, "Files", mine)
+    press(folder_page, "Retry a.txt")
+    expect(stored(folder_page, 1)).to_be_visible()
