@@ -34,7 +34,7 @@ def folder(client: httpx.Client, folder: str) -> Iterator[str]:
 
 
 @pytest.fixture
-def here(page: Page, folder: str) -> Page:
+def folder_page(page: Page, folder: str) -> Page:
     go(page, f"files{folder}")
     expect(page.get_by_role("gridcell", name="Private folder")).to_be_visible()
     return page
@@ -47,16 +47,16 @@ def offered(page: Page, name: str) -> list[str]:
 
 
 def test_marker_file_explains_the_private_folder_and_how_to_open_it(
-    here: Page, node: NodeProcess, folder: str
+    folder_page: Page, node: NodeProcess, folder: str
 ) -> None:
-    look(here, "private-row")
-    assert offered(here, "diary") == ["Open", "Download", "Copy link", "Delete"]
-    here.get_by_role("menuitem", name="Open").click()
-    expect(here.get_by_role("heading", name=HEADING)).to_be_visible()
+    look(folder_page, "private-row")
+    assert offered(folder_page, "diary") == ["Open", "Download", "Copy link", "Delete"]
+    folder_page.get_by_role("menuitem", name="Open").click()
+    expect(folder_page.get_by_role("heading", name=HEADING)).to_be_visible()
     command = f"aeorsync sync ./diary {node.url}{folder}/diary --private"
-    expect(here.get_by_label("Command to run")).to_have_text(command)
-    expect(here.locator("input[type=password]:visible")).to_have_count(0)
-    audit(here, "private-sign")
+    expect(folder_page.get_by_label("Command to run")).to_have_text(command)
+    expect(folder_page.locator("input[type=password]:visible")).to_have_count(0)
+    audit(folder_page, "private-sign")
 
 
 def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str) -> None:
@@ -81,49 +81,53 @@ def test_folder_url_of_the_marker_file_shows_the_private_folder(
 
 @pytest.mark.parametrize("name", ["diary", "diary.private/a.txt"])
 def test_upload_over_or_into_a_private_folder_is_refused(
-    here: Page, client: httpx.Client, folder: str, tmp_path: Path, name: str
+    folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path, name: str
 ) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("plain")
     choose(
-        here, "Files" if name == "diary" else "Upload folder", tmp_path / name.partition("/")[0]
+        folder_page,
+        "Files" if name == "diary" else "Upload folder",
+        tmp_path / name.partition("/")[0],
     )
-    expect(here.get_by_text(f"{folder}/diary is private and can be modified only")).to_be_visible()
+    expect(
+        folder_page.get_by_text(f"{folder}/diary is private and can be modified only")
+    ).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys()
 
 
 def test_store_cannot_be_renamed_or_used_as_a_move_destination(
-    here: Page, client: httpx.Client, folder: str
+    folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
-    refused = here.get_by_role("dialog").get_by_text("is private and can be modified only")
-    act(here, "plain.txt", "Move")
-    press(here.get_by_role("dialog"), "diary.private")
-    expect(here.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
-    press(here, "Move here")
+    refused = folder_page.get_by_role("dialog").get_by_text("is private and can be modified only")
+    act(folder_page, "plain.txt", "Move")
+    press(folder_page.get_by_role("dialog"), "diary.private")
+    expect(folder_page.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
+    press(folder_page, "Move here")
     expect(refused).to_be_visible()
-    here.keyboard.press("Escape")
-    act(here, "diary.private", "Rename")
-    here.get_by_label("New name").fill("other")
-    here.get_by_label("New name").press("Enter")
+    folder_page.keyboard.press("Escape")
+    act(folder_page, "diary.private", "Rename")
+    folder_page.get_by_label("New name").fill("other")
+    folder_page.get_by_label("New name").press("Enter")
     expect(refused).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys()
 
 
 def test_marker_file_and_store_are_deleted_and_restored_together(
-    here: Page, client: httpx.Client, folder: str, browser_errors: Troubles
+    folder_page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("404.*kdf.json")
-    offered(here, "diary")
-    here.get_by_role("menuitem", name="Delete").click()
-    says(here, "Deleted diary.")
+    offered(folder_page, "diary")
+    folder_page.get_by_role("menuitem", name="Delete").click()
+    says(folder_page, "Deleted diary.")
     assert sizes(client, folder).keys() == {"plain.txt"}
-    press(here, "Undo")
+    press(folder_page, "Undo")
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
-    act(here, "diary.private", "Delete")
+    act(folder_page, "diary.private", "Delete")
     wait_until(lambda: sizes(client, folder).keys() == {"plain.txt"})
-    press(here, "Trash and versions")
-    here.get_by_role("menuitem", name="Trash").click()
-    press(here.get_by_role("dialog"), "Restore")
+    press(folder_page, "Trash and versions")
+    folder_page.get_by_role("menuitem", name="Trash").click()
+    press(folder_page.get_by_role("dialog"), "Restore")
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
 
 
