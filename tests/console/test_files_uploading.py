@@ -35,14 +35,14 @@ def folder_page(page: Page, folder: str) -> Page:
 
 
 @pytest.fixture
-def trip(tmp_path: Path) -> Path:
+def local_folder(tmp_path: Path) -> Path:
     """A typical local folder, with subfolders, an empty folder and an empty file."""
-    trip = tmp_path / "Trip"
-    (trip / "day 1").mkdir(parents=True)
-    (trip / "nothing yet").mkdir()
+    local_folder = tmp_path / "Trip"
+    (local_folder / "day 1").mkdir(parents=True)
+    (local_folder / "nothing yet").mkdir()
     for number in range(15):
-        (trip / "day 1" / f"{number}.txt").write_bytes(b"a picture" * number)
-    return trip
+        (local_folder / "day 1" / f"{number}.txt").write_bytes(b"a picture" * number)
+    return local_folder
 
 
 def choose(page: Page, what: str, *paths: Path) -> None:
@@ -109,12 +109,12 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
 
 
 def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
-    folder_page: Page, client: httpx.Client, folder: str, trip: Path
+    folder_page: Page, client: httpx.Client, folder: str, local_folder: Path
 ) -> None:
-    choose(folder_page, "Upload folder", trip)
+    choose(folder_page, "Upload folder", local_folder)
     expect(stored(folder_page, 15)).to_be_visible()
     assert set(sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
-    choose(folder_page, "Upload folder", trip)
+    choose(folder_page, "Upload folder", local_folder)
     expect(
         uploads(folder_page).get_by_role("heading", name="15 files already up to date")
     ).to_be_visible()
@@ -133,10 +133,10 @@ def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Pat
 
 
 def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
-    folder_page: Page, client: httpx.Client, folder: str, trip: Path, tmp_path: Path
+    folder_page: Page, client: httpx.Client, folder: str, local_folder: Path, tmp_path: Path
 ) -> None:
     single = large(tmp_path / "single.txt", 10)
-    drop(folder_page, trip, single)
+    drop(folder_page, local_folder, single)
     expect(stored(folder_page, 16)).to_be_visible()
     assert len(sizes(client, folder)) == 16
     folder_page.get_by_role("link", name="Trip").click()
@@ -278,11 +278,15 @@ def test_after_a_reload_only_the_rest_is_sent(
 
 
 def test_rejected_file_does_not_block_other_uploads(
-    folder_page: Page, client: httpx.Client, folder: str, trip: Path, browser_errors: Troubles
+    folder_page: Page,
+    client: httpx.Client,
+    folder: str,
+    local_folder: Path,
+    browser_errors: Troubles,
 ) -> None:
     browser_errors.expect("status of 40")
-    (trip / "day 1" / "tab\there.txt").write_bytes(b"x")
-    drop(folder_page, trip)
+    (local_folder / "day 1" / "tab\there.txt").write_bytes(b"x")
+    drop(folder_page, local_folder)
     row = uploads(folder_page).get_by_role("listitem").filter(has_text="control character")
     expect(row).to_be_visible()
     expect(
@@ -292,7 +296,7 @@ def test_rejected_file_does_not_block_other_uploads(
 
 
 def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
-    folder_page: Page, trip: Path
+    folder_page: Page, local_folder: Path
 ) -> None:
     one_is_locked = """() => {
         const { webkitGetAsEntry } = DataTransferItem.prototype;
@@ -313,7 +317,7 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
         };
     }"""
     with altered(folder_page, one_is_locked):
-        drop(folder_page, trip)
+        drop(folder_page, local_folder)
         expect(stored(folder_page, 15)).to_be_visible()
     expect(uploads(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
     expect(uploads(folder_page).get_by_role("alert")).to_contain_text("nothing yet")
