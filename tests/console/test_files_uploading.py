@@ -157,7 +157,7 @@ def test_file_dropped_on_a_folder_is_uploaded_into_it(
 
 
 @pytest.fixture
-def mine(tmp_path: Path) -> Path:
+def local_file(tmp_path: Path) -> Path:
     (tmp_path / "a.txt").write_bytes(b"mine!")
     return tmp_path / "a.txt"
 
@@ -169,16 +169,16 @@ def answer(page: Page, what: str) -> None:
 
 
 def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
-    folder_page: Page, client: httpx.Client, folder: str, mine: Path
+    folder_page: Page, client: httpx.Client, folder: str, local_file: Path
 ) -> None:
     put(client, f"{folder}/a.txt", b"theirs")
-    choose(folder_page, "Files", mine)
+    choose(folder_page, "Files", local_file)
     answer(folder_page, "Skip")
     expect(uploads(folder_page)).to_be_hidden()
     assert sizes(client, folder) == {"a.txt": 6}
-    second = mine.with_name("a (2).txt")  # the same upload uses the first free name
+    second = local_file.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
-    choose(folder_page, "Files", mine, second)
+    choose(folder_page, "Files", local_file, second)
     answer(folder_page, "Keep both")
     expect(stored(folder_page, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in sizes(client, folder)}
@@ -186,10 +186,10 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
 
 
 def test_replacing_a_file_by_upload_can_be_undone(
-    folder_page: Page, ada: httpx.Client, folder: str, mine: Path
+    folder_page: Page, ada: httpx.Client, folder: str, local_file: Path
 ) -> None:
     put(ada, f"{folder}/a.txt", b"theirs")
-    choose(folder_page, "Files", mine)
+    choose(folder_page, "Files", local_file)
     answer(folder_page, "Replace")
     expect(stored(folder_page, 1)).to_be_visible()
     says(folder_page, "Replaced a.txt.")
@@ -200,7 +200,7 @@ def test_replacing_a_file_by_upload_can_be_undone(
 
 
 def test_concurrent_write_during_an_upload_becomes_a_conflict(
-    folder_page: Page, client: httpx.Client, folder: str, mine: Path
+    folder_page: Page, client: httpx.Client, folder: str, local_file: Path
 ) -> None:
 
     def write(route: Route) -> None:
@@ -208,7 +208,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
         route.continue_()
 
     folder_page.route("**/blobs/commit", write)
-    choose(folder_page, "Files", mine)
+    choose(folder_page, "Files", local_file)
     says(uploads(folder_page), "Both versions are kept")
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
@@ -347,26 +347,26 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
 
 
 def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
-    folder_page: Page, mine: Path, browser_errors: Troubles
+    folder_page: Page, local_file: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_UPLOAD_FILE_CHANGED")
 
     def save(route: Route) -> None:
-        large(mine, 100)
+        large(local_file, 100)
         route.continue_()
 
-    mine.write_bytes(os.urandom(50))
+    local_file.write_bytes(os.urandom(50))
     folder_page.route("**/blobs/check", save, times=1)
-    choose(folder_page, "Files", mine)
+    choose(folder_page, "Files", local_file)
     says(uploads(folder_page), "it was modified or removed")
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(
-    folder_page: Page, mine: Path, browser_errors: Troubles
+    folder_page: Page, local_file: Path, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_FAILED")
     folder_page.reload()
     folder_page.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
-    choose(folder_page, "Files", mine)
+    choose(folder_page, "Files", local_file)
     press(folder_page, "Retry a.txt")
     expect(stored(folder_page, 1)).to_be_visible()
