@@ -25,7 +25,7 @@ PAGES = [
 
 
 @pytest.fixture
-def mortal(tmp_path: Path) -> Iterator[NodeProcess]:
+def killable_node(tmp_path: Path) -> Iterator[NodeProcess]:
     """A node that the test may kill."""
     with NodeProcess(tmp_path / "mortal") as node:
         yield node
@@ -123,27 +123,27 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
-    signed_out: Page, mortal: NodeProcess, browser_errors: Troubles
+    signed_out: Page, killable_node: NodeProcess, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("ERR_|503|502")
-    sign_in(signed_out, mortal)
+    sign_in(signed_out, killable_node)
     heading(signed_out, "Your files are stored only on this node.")
     away = signed_out.get_by_text("The node is not responding")
-    mortal.kill()
+    killable_node.kill()
     expect(away).to_be_visible()
     signed_out.get_by_role("link", name="Cluster").click()
-    mortal.start()
+    killable_node.start()
     says(signed_out, "Root hash")
     go(signed_out, "cluster?add")
     address = signed_out.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     expect(away).to_be_hidden()
-    mortal.kill()
+    killable_node.kill()
     expect(away).to_be_visible()
-    mortal.start()
+    killable_node.start()
     expect(away).to_be_hidden()
     expect(address).to_have_value("https://files.example")
-    with mortal.client() as client:
+    with killable_node.client() as client:
         put(client, "/after.txt", b"x")
     signed_out.keyboard.press("Escape")
     signed_out.get_by_role("link", name="Overview").click()
