@@ -32,7 +32,7 @@ def made_up(text: str) -> str:
 
 
 @pytest.fixture
-def house(tmp_path: Path) -> Iterator[NodeProcess]:
+def cyrillic_node(tmp_path: Path) -> Iterator[NodeProcess]:
     """A node with no Latin letters in its name or files."""
     with NodeProcess(tmp_path / "data", "--name", "дом") as node, node.client() as client:
         for number in range(5):
@@ -43,7 +43,7 @@ def house(tmp_path: Path) -> Iterator[NodeProcess]:
 
 
 @pytest.fixture
-def page(house: NodeProcess, browser: Browser) -> Iterator[Page]:
+def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
     """A page in a Russian browser that receives the pseudo-translation."""
     english = json.loads((ROOT / "aeorsync/console/static/texts/en.json").read_text())
     texts = {
@@ -52,9 +52,9 @@ def page(house: NodeProcess, browser: Browser) -> Iterator[Page]:
     }
     texts["{0} item|items"] = {"many": "{0} штук"}
     fields = {"Content-Language": "ru"}
-    with closing(Window(browser, house, "ru-RU")) as window:
+    with closing(Window(browser, cyrillic_node, "ru-RU")) as window:
         window.page.route("**/texts.json", lambda route: route.fulfill(json=texts, headers=fields))
-        sign_in(window.page, house)
+        sign_in(window.page, cyrillic_node)
         yield window.page
         assert not window.troubles.unexpected()
 
