@@ -43,7 +43,7 @@ def names(node: NodeProcess) -> list[str]:
 
 
 @pytest.fixture
-def archive(page: Page, names: list[str]) -> Page:
+def large_folder(page: Page, names: list[str]) -> Page:
     """The page of the large folder, scrolled to the top."""
     go(page, "files/archive")
     says(page, f"{len(names):,} items")
@@ -65,25 +65,25 @@ def scroll(page: Page, row: int) -> None:
 def downloaded(page: Page) -> list[str]:
     with page.expect_download() as saved:
         press(page, "Download")
-    with zipfile.ZipFile(saved.value.path()) as archive:
-        return archive.namelist()
+    with zipfile.ZipFile(saved.value.path()) as large_folder:
+        return large_folder.namelist()
 
 
-def test_large_folder_can_be_navigated_by_keyboard(archive: Page) -> None:
-    archive.get_by_role("row").first.focus()
-    archive.keyboard.press("End")
-    expect(archive.get_by_role("link", name="scan-1599.txt")).to_be_visible()
-    archive.keyboard.press("ArrowUp")
-    archive.keyboard.press("Enter")
-    expect(archive.get_by_role("heading", name="scan-1598.txt")).to_be_focused()
-    archive.keyboard.press("Escape")
-    expect(archive.get_by_role("row").filter(has_text="scan-1598.txt")).to_be_focused()
-    archive.keyboard.press("Backspace")
-    expect(archive.get_by_role("link", name="archive")).to_be_visible()
+def test_large_folder_can_be_navigated_by_keyboard(large_folder: Page) -> None:
+    large_folder.get_by_role("row").first.focus()
+    large_folder.keyboard.press("End")
+    expect(large_folder.get_by_role("link", name="scan-1599.txt")).to_be_visible()
+    large_folder.keyboard.press("ArrowUp")
+    large_folder.keyboard.press("Enter")
+    expect(large_folder.get_by_role("heading", name="scan-1598.txt")).to_be_focused()
+    large_folder.keyboard.press("Escape")
+    expect(large_folder.get_by_role("row").filter(has_text="scan-1598.txt")).to_be_focused()
+    large_folder.keyboard.press("Backspace")
+    expect(large_folder.get_by_role("link", name="archive")).to_be_visible()
 
 
-def test_only_visible_rows_are_rendered_and_scrolling_is_fast(archive: Page) -> None:
-    session = archive.context.new_cdp_session(archive)
+def test_only_visible_rows_are_rendered_and_scrolling_is_fast(large_folder: Page) -> None:
+    session = large_folder.context.new_cdp_session(large_folder)
     session.send("Performance.enable")
 
     def spent() -> float:
@@ -91,31 +91,33 @@ def test_only_visible_rows_are_rendered_and_scrolling_is_fast(archive: Page) -> 
         metrics = session.send("Performance.getMetrics")["metrics"]
         return next(one["value"] for one in metrics if one["name"] == "ThreadTime")
 
-    box = archive.get_by_role("grid").bounding_box()
+    box = large_folder.get_by_role("grid").bounding_box()
     assert box
-    archive.mouse.move(box["x"] + 200, box["y"] + 200)
+    large_folder.mouse.move(box["x"] + 200, box["y"] + 200)
     before, frames = spent(), 15
     for _ in range(frames):
-        archive.mouse.wheel(0, 600)
-        archive.evaluate("new Promise(requestAnimationFrame)")
+        large_folder.mouse.wheel(0, 600)
+        large_folder.evaluate("new Promise(requestAnimationFrame)")
     assert (spent() - before) / frames < 0.05
-    assert archive.get_by_role("row").count() < 60
+    assert large_folder.get_by_role("row").count() < 60
     session.detach()
 
 
-def test_files_and_folders_are_found_by_a_part_of_their_names(archive: Page) -> None:
-    archive.keyboard.press("/")
-    archive.keyboard.type("SCAN-123")
-    says(archive, "10 found")
-    archive.get_by_label("Search names").fill("photo")
-    expect(archive.get_by_role("link", name="Photos")).to_be_visible()
-    archive.get_by_label("Search names").fill("e")
-    expect(archive.get_by_role("link", name="readme.txt")).to_be_visible()
-    audit(archive, "files-found")
-    archive.get_by_label("Search names").fill("no such name")
-    expect(archive.get_by_role("heading", name="No results for “no such name”")).to_be_visible()
-    archive.get_by_label("Search names").fill("")
-    says(archive, "1,600 items")
+def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page) -> None:
+    large_folder.keyboard.press("/")
+    large_folder.keyboard.type("SCAN-123")
+    says(large_folder, "10 found")
+    large_folder.get_by_label("Search names").fill("photo")
+    expect(large_folder.get_by_role("link", name="Photos")).to_be_visible()
+    large_folder.get_by_label("Search names").fill("e")
+    expect(large_folder.get_by_role("link", name="readme.txt")).to_be_visible()
+    audit(large_folder, "files-found")
+    large_folder.get_by_label("Search names").fill("no such name")
+    expect(
+        large_folder.get_by_role("heading", name="No results for “no such name”")
+    ).to_be_visible()
+    large_folder.get_by_label("Search names").fill("")
+    says(large_folder, "1,600 items")
 
 
 def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> None:
@@ -127,8 +129,10 @@ def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> Non
     expect(page.get_by_role("link", name="shopping.txt")).to_be_visible()
 
 
-def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(archive: Page) -> None:
-    top = archive.get_by_role("row").first
+def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(
+    large_folder: Page,
+) -> None:
+    top = large_folder.get_by_role("row").first
     for column, first in (
         ("modified", "scan-0000.txt"),
         ("modified", "scan-1599.txt"),
@@ -137,13 +141,13 @@ def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(archi
         ("name", "scan-0000.txt"),
         ("name", "scan-1599.txt"),
     ):
-        with archive.expect_response("**/files/archive/?*"):
-            press(archive, f"Sort by {column}")
+        with large_folder.expect_response("**/files/archive/?*"):
+            press(large_folder, f"Sort by {column}")
         expect(top, f"by {column}").to_contain_text(first)
-    go(archive, "files/notes")
-    archive.reload()
+    go(large_folder, "files/notes")
+    large_folder.reload()
     expect(top).to_contain_text("shopping.txt")
-    press(archive, "Sort by name")
+    press(large_folder, "Sort by name")
     expect(top).to_contain_text("ideas.md")
 
 
@@ -158,13 +162,13 @@ def test_listing_updates_when_another_client_changes_the_folder(
     expect(page.get_by_role("link", name="fresh.txt")).to_be_hidden()
 
 
-def test_going_back_restores_the_scroll_position(archive: Page) -> None:
-    scroll(archive, 1003)
-    archive.get_by_role("link", name="scan-1005.txt").click()
-    expect(archive.get_by_role("heading", name="scan-1005.txt")).to_be_visible()
-    archive.go_back()
-    expect(archive.get_by_role("complementary", name="Preview")).to_be_hidden()
-    expect(archive.get_by_role("link", name="scan-1005.txt")).to_be_visible()
+def test_going_back_restores_the_scroll_position(large_folder: Page) -> None:
+    scroll(large_folder, 1003)
+    large_folder.get_by_role("link", name="scan-1005.txt").click()
+    expect(large_folder.get_by_role("heading", name="scan-1005.txt")).to_be_visible()
+    large_folder.go_back()
+    expect(large_folder.get_by_role("complementary", name="Preview")).to_be_hidden()
+    expect(large_folder.get_by_role("link", name="scan-1005.txt")).to_be_visible()
 
 
 def test_loading_indicator_is_shown_while_a_folder_is_being_fetched(
@@ -223,31 +227,31 @@ def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: st
 
 
 def test_range_selection_includes_rows_that_were_never_rendered(
-    archive: Page, names: list[str]
+    large_folder: Page, names: list[str]
 ) -> None:
-    archive.get_by_label("Select scan-0000.txt").check()
-    archive.get_by_role("row").first.press("End")
-    expect(archive.get_by_role("link", name=names[-1])).to_be_visible()
-    scroll(archive, 1299)
-    archive.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
-    says(archive, "1,300 selected")
-    look(archive, "files-chosen")
-    assert downloaded(archive) == names[:1300]
+    large_folder.get_by_label("Select scan-0000.txt").check()
+    large_folder.get_by_role("row").first.press("End")
+    expect(large_folder.get_by_role("link", name=names[-1])).to_be_visible()
+    scroll(large_folder, 1299)
+    large_folder.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
+    says(large_folder, "1,300 selected")
+    look(large_folder, "files-chosen")
+    assert downloaded(large_folder) == names[:1300]
 
 
 def test_select_all_offers_no_actions_until_all_names_are_loaded(
-    archive: Page, names: list[str]
+    large_folder: Page, names: list[str]
 ) -> None:
-    archive.get_by_label("Select scan-0000.txt").check()
+    large_folder.get_by_label("Select scan-0000.txt").check()
     held: list[Route] = []
-    archive.route("**/files/archive/?sort=name&order=asc", lambda route: held.append(route))  # noqa: PLW0108
-    with archive.expect_request("**/files/archive/?sort=name&order=asc"):
-        archive.keyboard.press("Control+a")
-    says(archive, "selecting…")
-    expect(archive.get_by_role("button", name="Delete")).to_be_hidden()
-    archive.unroute_all()
-    says(archive, "1,600 selected")
-    assert downloaded(archive) == names
+    large_folder.route("**/files/archive/?sort=name&order=asc", lambda route: held.append(route))  # noqa: PLW0108
+    with large_folder.expect_request("**/files/archive/?sort=name&order=asc"):
+        large_folder.keyboard.press("Control+a")
+    says(large_folder, "selecting…")
+    expect(large_folder.get_by_role("button", name="Delete")).to_be_hidden()
+    large_folder.unroute_all()
+    says(large_folder, "1,600 selected")
+    assert downloaded(large_folder) == names
 
 
 def test_select_all_selects_every_search_result(page: Page, names: list[str]) -> None:
@@ -366,11 +370,11 @@ def test_missing_folder_shows_not_found_and_links_to_its_parent(
     expect(page.get_by_role("link", name="Up to notes")).to_be_visible()
 
 
-def test_all_rows_are_printed(archive: Page, names: list[str]) -> None:
-    archive.emulate_media(media="print")
+def test_all_rows_are_printed(large_folder: Page, names: list[str]) -> None:
+    large_folder.emulate_media(media="print")
     try:
-        archive.evaluate("dispatchEvent(new Event('beforeprint'))")
-        expect(archive.locator(".paper")).to_be_visible()
-        assert archive.locator(".paper td:first-child").all_text_contents() == names
+        large_folder.evaluate("dispatchEvent(new Event('beforeprint'))")
+        expect(large_folder.locator(".paper")).to_be_visible()
+        assert large_folder.locator(".paper td:first-child").all_text_contents() == names
     finally:
-        archive.emulate_media(media="screen")
+        large_folder.emulate_media(media="screen")
