@@ -14,7 +14,7 @@ from tests.support.pictures import blank_png
 
 
 @pytest.fixture
-def plan(client: httpx.Client, ada: httpx.Client, folder: str) -> str:
+def plan_path(client: httpx.Client, ada: httpx.Client, folder: str) -> str:
     """The path of a text file that Ada wrote and another user overwrote."""
     path = f"{folder}/plan.md"
     put(ada, path, b"Hedge, 14 m\nRoses\n")
@@ -27,9 +27,9 @@ def versions(page: Page) -> Locator:
 
 
 def test_previous_version_is_compared_restored_and_the_restore_undone(
-    page: Page, client: httpx.Client, folder: str, plan: str
+    page: Page, client: httpx.Client, folder: str, plan_path: str
 ) -> None:
-    now = read(client, plan)
+    now = read(client, plan_path)
     go(page, f"files{folder}")
     act(page, "plan.md", "History")
     expect(versions(page)).to_have_count(2)
@@ -50,23 +50,23 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
     assert saved.value.path().read_bytes() == b"Hedge, 14 m\nRoses\n"
     press(page, "Restore")
     says(page, "Restored plan.md as it was")
-    assert read(client, plan) == b"Hedge, 14 m\nRoses\n"
+    assert read(client, plan_path) == b"Hedge, 14 m\nRoses\n"
     expect(versions(page)).to_have_count(3)
     press(page, "Undo")
     says(page, "Reverted plan.md.")
-    assert read(client, plan) == now
+    assert read(client, plan_path) == now
 
 
 def test_undo_does_not_overwrite_a_later_change_by_someone_else(
-    page: Page, ada: httpx.Client, plan: str
+    page: Page, ada: httpx.Client, plan_path: str
 ) -> None:
-    go(page, f"history{plan}")
+    go(page, f"history{plan_path}")
     press(page, "Restore")
     says(page, "Restored plan.md as it was")
-    put(ada, plan, b"newer")
+    put(ada, plan_path, b"newer")
     press(page, "Undo")
     expect(page.get_by_role("alert")).to_contain_text("has been modified since")
-    assert read(ada, plan) == b"newer"
+    assert read(ada, plan_path) == b"newer"
 
 
 def test_image_versions_are_shown_side_by_side(
@@ -94,11 +94,11 @@ def test_a_comparison_asks_before_it_decodes_too_many_pixels(
 def test_lost_file_is_found_by_partial_name_and_date(
     page: Page, client: httpx.Client, ada: httpx.Client, folder: str
 ) -> None:
-    plan, now = f"{folder}/garden.md", b"Hedge, 12 m"
-    put(ada, plan, b"Hedge, 14 m")
-    put(client, plan, now)
+    plan_path, now = f"{folder}/garden.md", b"Hedge, 12 m"
+    put(ada, plan_path, b"Hedge, 14 m")
+    put(client, plan_path, now)
     put(client, f"{folder}/Gardeners.txt", b"roses")
-    delete(client, plan)
+    delete(client, plan_path)
     go(page, "files")
     page.get_by_role("navigation", name="Pages").get_by_role("link", name="History").click()
     expect(page.get_by_role("heading", name="Find a lost file")).to_be_visible()
@@ -111,22 +111,22 @@ def test_lost_file_is_found_by_partial_name_and_date(
     audit(page, "history-question")
     missing.get_by_role("button", name="Restore garden.md").first.click()
     says(page, "Restored garden.md as it was")
-    assert read(client, plan) == now
+    assert read(client, plan_path) == now
     press(page, "Undo")
     says(page, "Deleted garden.md again.")
-    assert read(client, plan) is None
+    assert read(client, plan_path) is None
     missing.get_by_role("link", name="View garden.md").last.click()
     expect(page.get_by_role("region", name="File contents")).to_contain_text("Hedge, 14 m")
 
 
 def test_folder_restore_is_previewed_applied_and_undone(
-    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, plan: str
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, plan_path: str
 ) -> None:
-    now = read(client, plan)
+    now = read(client, plan_path)
     put(client, f"{folder}/list.txt", b"spade")
     then = time.time_ns() // 10**6 + 2
     wait_until(lambda: time.time_ns() // 10**6 > then + 2)
-    put(ada, plan, b"spoiled")
+    put(ada, plan_path, b"spoiled")
     delete(ada, f"{folder}/list.txt")
     put(ada, f"{folder}/new/rubbish.txt", b"rubbish")
     go(page, f"history{folder}?at={then}")
@@ -135,15 +135,15 @@ def test_folder_restore_is_previewed_applied_and_undone(
     expect(rows.filter(has_text="plan.md")).to_contain_text("will be reverted")
     expect(rows.filter(has_text="list.txt")).to_contain_text("will be restored")
     expect(rows.filter(has_text="rubbish.txt")).to_contain_text("will be deleted")
-    assert read(client, plan) == b"spoiled"
+    assert read(client, plan_path) == b"spoiled"
     audit(page, "history-folder")
     press(page, "Restore this state")
     expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
-    assert (read(client, plan), read(client, f"{folder}/list.txt")) == (now, b"spade")
+    assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (now, b"spade")
     assert read(client, f"{folder}/new/rubbish.txt") is None
     press(page, "Undo")
     says(page, "the restore was undone")
-    assert (read(client, plan), read(client, f"{folder}/list.txt")) == (b"spoiled", None)
+    assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (b"spoiled", None)
     assert read(client, f"{folder}/new/rubbish.txt") == b"rubbish"
 
 
