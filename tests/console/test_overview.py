@@ -55,7 +55,7 @@ def test_page_is_small_and_preloads_all_its_scripts_and_styles(
             const known = [...document.querySelectorAll("link[href], script[src]")];
             const urls = new Set(known.map((one) => one.href ?? one.src));
             const all = performance.getEntriesByType("resource");
-            // The first page begins to ask once it has all its scripts; then come those of others.
+            // The first API request follows the scripts of this page. Other scripts load later.
             const begun = all.find((entry) => entry.name.endsWith("/sync/status")).startTime;
             return all
                 .filter((entry) => entry.startTime < begun && /\\.(js|css)$/.test(entry.name))
