@@ -133,7 +133,7 @@ def test_html_login_page_is_not_mistaken_for_a_file_or_folder() -> None:
     ]
     for call in calls:
         server = Server(answer(200, b"<html>Log in</html>", **{"content-type": "text/html"}))
-        with pytest.raises(UnavailableError, match="no node at all"):
+        with pytest.raises(UnavailableError, match="a server that is not a node"):
             run(call(client_to(server)))  # type: ignore[arg-type]
 
 
