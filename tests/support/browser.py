@@ -57,7 +57,7 @@ _TIDY: Final = """async () => {
         quiet = isBusy ? 0 : quiet + 1;
     }
     if (Object.keys(sessionStorage).some((name) => name.startsWith("decisions")))
-        (await import("/console/js/conflicts/resolving.js")).decisions.length = 0;
+        (await import("/console/js/conflicts/resolve.js")).recentResolutions.length = 0;
     sessionStorage.clear();
     return (localStorage.order ?? "name asc") === "name asc" && !localStorage.theme;
 }"""
