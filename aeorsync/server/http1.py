@@ -143,7 +143,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._linger_timer: TimerHandle | None = None
         self._last_progress = 0  # the last value of `_send_progress`
         # When the connection began to wait for the next request.
-        self.since = self.loop.time()
+        self.idle_since = self.loop.time()
 
     # Connection
 
@@ -164,10 +164,10 @@ class BoundedProtocol(HttpToolsProtocol):
         """Close the longest-idle connection, if it has been idle for `IDLE_SECONDS`."""
         latest = self.loop.time() - IDLE_SECONDS
         others = (other for other in self.connections if isinstance(other, BoundedProtocol))
-        idle = [other for other in others if other.is_idle and other.since <= latest]
+        idle = [other for other in others if other.is_idle and other.idle_since <= latest]
         if not idle:
             return False
-        min(idle, key=lambda other: other.since).transport.abort()
+        min(idle, key=lambda other: other.idle_since).transport.abort()
         return True
 
     @property
@@ -221,7 +221,7 @@ class BoundedProtocol(HttpToolsProtocol):
             before, (self._last_progress, is_waiting) = self._last_progress, self._send_progress()
             if self._last_progress == before and not is_waiting:
                 self.transport.abort()
-        elif self._running is not None or self.since + IDLE_SECONDS <= self.loop.time():
+        elif self._running is not None or self.idle_since + IDLE_SECONDS <= self.loop.time():
             super().shutdown()
 
     def data_received(self, data: bytes) -> None:
@@ -379,7 +379,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         """Continue with the next request, or stop reading if the connection was refused."""
         super().on_response_complete()
-        self.since = self.loop.time()
+        self.idle_since = self.loop.time()
         self._set_send_deadline()
         if self._is_refused:
             self.flow.pause_reading()
