@@ -162,7 +162,7 @@ class Member:
         whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTreeFetcher(repository, whole)
-        self.leaving = Departure(
+        self.departure = Departure(
             self._context, self.holdings, self.guarantees, self.snapshot_trees
         )
         self.versionless = versionless
@@ -183,7 +183,7 @@ class Member:
         supervisor.start("past trees", self.snapshot_trees.run)
         supervisor.start("presence", self._watch.run)
         supervisor.start("placement", self.rebalancer.run)
-        supervisor.start("leaving", self.leaving.run)
+        supervisor.start("leaving", self.departure.run)
         supervisor.start("absence", self.absence.run)
         supervisor.start("mesh", self.mesh.run)
         if self._tombstones is not None:

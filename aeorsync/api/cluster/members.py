@@ -120,7 +120,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
         permissions.reject_peer(call, "cannot remove a node")
     node = call.node
     if node_id == node.member.node_id:
-        told = await node.member.leaving.request_removal()
+        told = await node.member.departure.request_removal()
         return json_response(msgspec.json.decode(told, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)

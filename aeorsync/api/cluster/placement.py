@@ -36,23 +36,23 @@ routes = Routes()
 @routes.add("GET", "/sync/leaving")
 async def show_leaving(call: Call) -> Json[LeavingState]:
     """Get whether this node is leaving the cluster, and its progress."""
-    return json_response(call.node.member.leaving.state)
+    return json_response(call.node.member.departure.state)
 
 
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,))
 async def leave(call: Call) -> Json[LeavingState]:
     """Start leaving the cluster. Other nodes fetch all data that only this node has."""
     permissions.reject_peer(call, "cannot make a node leave")
-    await call.node.member.leaving.begin(call.intent)
-    return json_response(call.node.member.leaving.state)
+    await call.node.member.departure.begin(call.intent)
+    return json_response(call.node.member.departure.state)
 
 
 @routes.add("DELETE", "/sync/leaving", parameters=(IDEMPOTENCY_KEY,))
 async def stay(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
     permissions.reject_peer(call, "cannot make a node stay")
-    await call.node.member.leaving.stay(call.intent)
-    return json_response(call.node.member.leaving.state)
+    await call.node.member.departure.stay(call.intent)
+    return json_response(call.node.member.departure.state)
 
 
 class PartitionState(msgspec.Struct, frozen=True):
@@ -242,7 +242,7 @@ async def work_of_all(node: Node) -> list[NodeWork]:
 
 
 def _own_work(node: Node) -> NodeWork:
-    return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.leaving.state)
+    return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.departure.state)
 
 
 async def _work_of(link: Link) -> list[NodeWork]:
