@@ -256,7 +256,7 @@ def _with_console_errors(handler: Handler) -> Handler:
 async def show_status(call: Call) -> Json[ClusterStatus]:
     """Return the status of this node and of the replication in progress."""
     node, peers = call.node, await peer_states(call.node)
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     kinds = {peer.compression.value for peer in peers} or {"zstd"}
     limits = [peer.bandwidth_limit for peer in peers]
     reply = ClusterStatus(
@@ -444,7 +444,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
     query = Query.from_call(call)
     links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
-    names = {**await blocking.run(call.node.member.names), **links}
+    names = {**await blocking.run(call.node.member.node_names), **links}
     rows = await blocking.run(
         call.node.sync_stats.history.rows,
         peer=await _requested_peer_id(call.node, query.text("node") or ""),

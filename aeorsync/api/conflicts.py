@@ -236,7 +236,7 @@ def _describe_version(node: Node, conflict: Conflict, version: Version) -> Versi
         etag=etag_headers.etag(node, path, Entry(equal)),
         mtime_ns=version.mtime,
         executable=version.executable,
-        node_name=node.member.names().get(version.node),
+        node_name=node.member.node_names().get(version.node),
         author=node.files.authors.of_version(version),
     )
 

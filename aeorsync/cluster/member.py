@@ -220,7 +220,7 @@ class Member:
             "another writer that has the files: aeorsync policies set FOLDER --writers NODE"
         )
 
-    def names(self) -> Mapping[int, str]:
+    def node_names(self) -> Mapping[int, str]:
         """Return the names of all nodes that were ever known, by node id. Blocking."""
         return self.roster.facts.names()
 

@@ -211,7 +211,7 @@ def _key(stated: Credentials | str) -> str:
 async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
     """Return the status of the peer connections."""
     node, peers = call.node, await peer_states(call.node)
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     sums = await blocking.run(node.sync_stats.history.sums)
     written = await blocking.run(_last_written, node.repository)
     own = node.member.node_id
@@ -393,7 +393,7 @@ async def find_node(call: Call, name: str) -> int | None:
     facts = await blocking.run(node.member.roster.facts.all)
     known: dict[int, set[str]] = {}
     labels = {peer.node_id: peer.label for peer in node.member.peers() if peer.label}
-    for node_id, called in {**await blocking.run(node.member.names), **labels}.items():
+    for node_id, called in {**await blocking.run(node.member.node_names), **labels}.items():
         known.setdefault(node_id, set()).update((called, str(node_id)))
     for node_id, fact in facts.items():
         known.setdefault(node_id, set()).update((fact.name, *_spellings(fact.addresses)))

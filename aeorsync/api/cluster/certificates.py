@@ -69,7 +69,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     """List the certificates of the members."""
     node = call.node
     known = {node.member.node_id, *await node.member.roster.present()}
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     reply = CertificatesReply(
         fingerprint=(await blocking.run(get_cluster_ca, node.signing_key)).fingerprint,
         items=[_state(node, one, names.get(one)) for one in sorted(known)],
@@ -99,7 +99,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
     )
     made = max(now, latest)
     await blocking.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     return json_response(_state(node, node_id, names.get(node_id)))
 
 

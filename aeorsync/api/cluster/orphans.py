@@ -37,7 +37,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     if node_id not in {member.node_id, *await member.roster.present()}:
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     found = await blocking.run(find_orphans, node.repository, node_id)
-    names = await blocking.run(member.names)
+    names = await blocking.run(member.node_names)
     name = names.get(node_id) or f"node {node_id}"
     lacking = sum(one.moves.lacking for one in await work_of_all(node) if one.node_id != node_id)
     lines = describe_orphans(found, name)

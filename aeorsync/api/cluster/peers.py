@@ -107,7 +107,7 @@ async def peer_states(node: Node) -> list[PeerState]:
 
 async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
     """Add the peers' names to the states of peer connections."""
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     return [msgspec.structs.replace(peer, name=names.get(peer.node_id)) for peer in peers]
 
 

@@ -166,7 +166,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
 
 def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
     """Build the response. Blocking."""
-    names = node.member.names()
+    names = node.member.node_names()
     placement = node.repository.placement
     folders: dict[Rule, list[str]] = {}
     for folder, rule in sorted({ROOT: EVERYWHERE, **placement.rules()}.items()):

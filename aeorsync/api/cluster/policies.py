@@ -180,7 +180,7 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
 
 async def _nodes(call: Call) -> _Nodes:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
-    names = await blocking.run(call.node.member.names)
+    names = await blocking.run(call.node.member.node_names)
     facts = await blocking.run(call.node.member.roster.facts.all)
     gone = await call.node.member.roster.removed()
     return _Nodes(

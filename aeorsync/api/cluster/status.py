@@ -79,7 +79,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     head = node.repository.head
     await member.absence.recheck_clock()
     peers = await peer_states(node)
-    names = await blocking.run(node.member.names)
+    names = await blocking.run(node.member.node_names)
     has_lost = node.repository.placement.has_lost_packs
     return json_response(
         StatusReply(

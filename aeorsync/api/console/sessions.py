@@ -152,7 +152,7 @@ async def _session_response(call: Call, caller: Caller) -> Json[Session]:
         expires_at=None if key is None else key.expires_at,
         node_url=call.node.address or base_url(call.request.scope),
         node_id=call.node.member.node_id,
-        node_name=(await blocking.run(call.node.member.names)).get(call.node.member.node_id),
+        node_name=(await blocking.run(call.node.member.node_names)).get(call.node.member.node_id),
         version=__version__,
     )
     return json_response(reply, headers=NO_STORE)

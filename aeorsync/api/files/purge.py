@@ -254,7 +254,7 @@ def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> 
     is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
     return PurgingNode(
         node_id=node_id,
-        name=node.member.names().get(node_id),
+        name=node.member.node_names().get(node_id),
         done=left == "",
         left=left,
         is_linked=is_linked,

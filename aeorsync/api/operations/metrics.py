@@ -65,7 +65,7 @@ async def show_metrics(call: Call) -> Response:
         node_id=node.member.node_id,
         now_ms=node.wall.now_ms(),
         peers=peers,
-        names=await blocking.run(node.member.names),
+        names=await blocking.run(node.member.node_names),
         waiting_clients=len(node.member.guarantees.writers.waiting),
         progress=await blocking.run(_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),

@@ -216,6 +216,6 @@ def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         updated_at=version.updated,
         stamp=version.stamp,
         node_id=version.node,
-        node_name=node.member.names().get(version.node),
+        node_name=node.member.node_names().get(version.node),
         author=node.files.authors.of_version(version),
     )

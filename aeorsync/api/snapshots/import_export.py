@@ -179,7 +179,7 @@ def _require_holders(node: Node) -> None:
                 continue
             contents = [v.content for v in decode_entry(data).versions if v.kind == Kind.FILE]
             if node.repository.lacking(contents)[0]:
-                names = node.member.names()
+                names = node.member.node_names()
                 away = ", ".join(names.get(one) or f"node {one}" for one in holders)
                 raise UnavailableError(
                     f"{from_key(key)} is kept by {away}, which cannot be reached; nothing was"
