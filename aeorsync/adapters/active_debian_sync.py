@@ -405,7 +405,7 @@ async def replicate(call: Call) -> Json[Outcome]:
     if request.direction not in DIRECTIONS:
         raise BadRequestError(f"direction must be {' or '.join(DIRECTIONS)}")
     known = await _requested_peer_id(call.node, request.peer)
-    cycle = call.node.member.trigger(node_id=known, is_push=request.direction == "push")
+    cycle = call.node.member.trigger_sync(node_id=known, is_push=request.direction == "push")
     task = asyncio.create_task(cycle)
     _background_cycles.add(task)
     task.add_done_callback(_background_cycles.discard)

@@ -342,7 +342,7 @@ class Member:
         await blocking.run(self.roster.parted.add, node_id, Remover.THERE)
         return await self.links.forget(node_id)
 
-    async def trigger(
+    async def trigger_sync(
         self,
         *,
         force_activate: bool = False,

@@ -192,7 +192,7 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
     peer.requests.clear()
     async with network.member() as member:
         member.wake(2)
-        report = await member.trigger(force_activate=True)
+        report = await member.trigger_sync(force_activate=True)
         assert [skipped.reason for skipped in report.skipped] == ["paused"]
         assert (report.results, report.forced_active, peer.requests) == ((), (), [])
         await member.change_peer(2, PeerSettings(enabled=True))
@@ -273,7 +273,7 @@ async def test_trigger_pulls_from_every_active_peer_and_reports_the_results(
         await member.add_peer(AWAY)
         put(peer.repository, "/a", b"one")
         third.status["/sync/diff"] = SORRY
-        report = await member.trigger()
+        report = await member.trigger_sync()
         assert files(ours) == {"/a": b"one"}
     assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 1, 1)
     assert [skipped.state for skipped in report.skipped] == ["disconnected"]
@@ -293,9 +293,9 @@ async def test_forced_trigger_activates_every_reachable_peer(
         await member.add_peer(B)
         await member.add_peer(AWAY)
         await until(lambda: member.peers()[0].state == "honeymoon")
-        assert (await member.trigger()).peers_skipped == 2
+        assert (await member.trigger_sync()).peers_skipped == 2
         assert files(ours) == {}
-        report = await member.trigger(force_activate=True)
+        report = await member.trigger_sync(force_activate=True)
         assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 1, 0)
         assert report.forced_active == (2,)
         assert files(ours) == {"/a": b"one"}
@@ -307,7 +307,7 @@ async def test_trigger_times_out(
     monkeypatch.setattr(on_demand, "SYNC_TIMEOUT_S", 0.05)
     async with network.member(B) as member:
         peer.hang.add("/sync/diff")
-        [result] = (await member.trigger()).results
+        [result] = (await member.trigger_sync()).results
         assert (result.ok, result.error) == (False, "timed out after 0.05 s")
 
 
@@ -315,6 +315,6 @@ async def test_trigger_skips_push_only_peers(peer: FakePeer, network: Network) -
     async with network.member() as member:
         await member.add_peer(B, PeerSettings(direction="push"))
         await until(lambda: state(member).state == "active")
-        report = await member.trigger(force_activate=True)
+        report = await member.trigger_sync(force_activate=True)
     assert [one.reason for one in report.skipped] == ["nothing is pulled: its direction is push"]
     assert (report.results, peer.asked("/sync/diff")) == ((), [])

@@ -50,7 +50,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
     direction = query.text("direction") or "pull"
     if direction not in _DIRECTIONS:
         raise BadRequestError(f"direction must be {' or '.join(_DIRECTIONS)}; nothing was done")
-    report = await call.node.member.trigger(
+    report = await call.node.member.trigger_sync(
         force_activate=query.flag("force_activate"),
         node_id=query.integer("peer", 1),
         is_push=direction == "push",

@@ -101,7 +101,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     if _not_caught_up(request.versions, statuses) and node.member.peers():
         with suppress(TimeoutError):
             async with asyncio.timeout(_PULL_TIMEOUT_S):
-                await node.member.trigger()
+                await node.member.trigger_sync()
         statuses = await blocking.run(_statuses, node, request.versions, access)
     behind = _not_caught_up(request.versions, statuses)
     stands, past, _, ahead = (

@@ -426,9 +426,9 @@ async def _put_back(run: Whole, at: int) -> None:
 async def _ask(run: Whole, at: int, what: str) -> None:
     """Somebody asks a node to work on its links at once."""
     calls: dict[str, Callable[[Member], Coroutine[Any, Any, object]]] = {
-        "pull": lambda member: member.trigger(),
-        "push": lambda member: member.trigger(is_push=True),
-        "force": lambda member: member.trigger(force_activate=True),
+        "pull": lambda member: member.trigger_sync(),
+        "push": lambda member: member.trigger_sync(is_push=True),
+        "force": lambda member: member.trigger_sync(force_activate=True),
         "repair": lambda member: member.repair(),
     }
     await run.as_member(run.node(at), calls[what])

@@ -178,7 +178,7 @@ class Servers:
         """Let each hear what the other has."""
         if not self.is_cut:
             for host in self.hosts:
-                self.addresses.run(host.changes["member"].trigger())
+                self.addresses.run(host.changes["member"].trigger_sync())
 
     def shown(self, top: str, number: int = 0) -> set[Place]:
         """All contents that a node shows below a path, losers of conflicts included."""
