@@ -141,15 +141,15 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
     async with network.member(B) as member:
         await settled(member.links.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")
-        member.wake(99)
+        member.wake_peer_connection(99)
         await asyncio.sleep(0.01)
         assert files(ours) == {}
-        member.wake(2)
+        member.wake_peer_connection(2)
         await arrived(ours, "/a")
         await member.add_peer(AWAY)
         await until(lambda: member.peers()[1].sync_status.total_failures)
         failures = member.peers()[1].sync_status.total_failures
-        member.wake(44)
+        member.wake_peer_connection(44)
         await until(lambda: member.peers()[1].sync_status.total_failures > failures)
 
 
@@ -191,7 +191,7 @@ async def test_paused_connection_transfers_nothing_and_stays_paused_after_restar
     put(peer.repository, "/a", b"one")
     peer.requests.clear()
     async with network.member() as member:
-        member.wake(2)
+        member.wake_peer_connection(2)
         report = await member.trigger_sync(force_activate=True)
         assert [skipped.reason for skipped in report.skipped] == ["paused"]
         assert (report.results, report.forced_active, peer.requests) == ((), (), [])
@@ -207,7 +207,7 @@ async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycl
     async with network.member(B) as member:
         put(peer.repository, "/a", b"one")
         peer.hang = {"/sync/diff"}
-        member.wake(2)
+        member.wake_peer_connection(2)
         await until(lambda: member.stop_cycles(2))
         await until(lambda: state(member).sync_status.last_error)
         await member.change_peer(2, PeerSettings(enabled=False))

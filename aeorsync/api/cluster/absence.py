@@ -47,5 +47,5 @@ async def decide(call: Call) -> Json[AbsenceReply]:
     deletes = request.files == "delete"
     deleted = await member.absence.decide(deletes=deletes, author=call.caller.author_mark)
     for peer in member.peers():
-        member.wake(peer.node_id)
+        member.wake_peer_connection(peer.node_id)
     return json_response(AbsenceReply(deleted))

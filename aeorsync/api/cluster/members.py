@@ -167,7 +167,7 @@ async def require_not_away(call: Call) -> None:
         await member.absence.require_may_sync(for_node=node_id is not None)
     except AwayError:
         if node_id is not None and member.absence.may_sync:
-            member.wake(node_id)  # query that node while it waits
+            member.wake_peer_connection(node_id)  # query that node while it waits
         raise
 
 

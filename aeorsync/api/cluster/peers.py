@@ -277,7 +277,7 @@ async def wake(call: Call) -> Json[WakeReply]:
     """Report that a peer has new changes, so that this node pulls from it."""
     request = await call.body(WakeRequest)
     address = _caller_address(call) if call.caller.is_peer else None
-    call.node.member.wake(request.node_id, repair=request.repair, address=address)
+    call.node.member.wake_peer_connection(request.node_id, repair=request.repair, address=address)
     linked = call.node.member.push_policy(request.node_id).pulls_from_peer
     return json_response(WakeReply(accepted=True, linked=linked), 202)
 

@@ -99,7 +99,7 @@ async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
         await has_links(member, {2: False, 3: True})
         await member.remove_peer(3)
         third.requests.clear()
-        member.wake(3)  # node 3 still has its side of the connection
+        member.wake_peer_connection(3)  # node 3 still has its side of the connection
         await looked(ours, network)
     async with network.member(facts=ME) as member:
         await has_links(member, {2: False})
@@ -109,7 +109,7 @@ async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
         await has_links(member, {2: False, 3: False})
         # A peer that removed the connection itself is reconnected when it sends a wake request.
         await member.forget_peer(3)
-        member.wake(3)
+        member.wake_peer_connection(3)
         await has_links(member, {2: False, 3: True})
 
 

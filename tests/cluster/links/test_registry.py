@@ -90,7 +90,7 @@ async def test_member_at_the_address_of_another_gets_its_own_connection(
         await until(lambda: "node 3 answers at http://b:1 now" in str(to(member, 2).reason))
         # The moved node reports its new address in its wake request.
         network.peers[NEW] = peer
-        member.wake(2, address=NEW)
+        member.wake_peer_connection(2, address=NEW)
         await until(lambda: is_at(member, 2, NEW) and is_at(member, 3, B))
         assert to(member, 2).sync_paths == ("/b/**",)
 
@@ -126,7 +126,7 @@ async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: 
     async with network.member("https://b") as member:
         network.peers = {NEW: peer}
         await peer.hang_up()
-        member.wake(2, address=NEW)
+        member.wake_peer_connection(2, address=NEW)
         await until(lambda: state(member).sync_status.total_failures > 2)
         assert (await member.add_peer(NEW)).address == "https://b"
         # An explicit address change is allowed, and the cursor is kept.
