@@ -126,7 +126,7 @@ class _Repair:
     max_differences: int | None = None
     report: RepairReport = field(default_factory=RepairReport)
     live_descent: RemoteTreeWalk = field(init=False)
-    graves: RemoteTreeWalk = field(init=False)
+    tombstone_descent: RemoteTreeWalk = field(init=False)
 
     async def run(self) -> RepairReport:
         """Descend until all differences were seen, or `MAX_DESCENTS` times."""
@@ -151,7 +151,7 @@ class _Repair:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
         header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
-        self.live_descent, self.graves = RemoteTreeWalk(theirs[0]), RemoteTreeWalk(theirs[1])
+        self.live_descent, self.tombstone_descent = RemoteTreeWalk(theirs[0]), RemoteTreeWalk(theirs[1])
         self.report.is_ahead = False
         await blocking.run(self._compare_roots)
         is_whole = True
@@ -181,7 +181,7 @@ class _Repair:
         names = self.live_descent.needed_node_ids(NODES_PER_REQUEST)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(
-            dict.fromkeys([*names, *self.graves.needed_node_ids(NODES_PER_REQUEST - len(names))])
+            dict.fromkeys([*names, *self.tombstone_descent.needed_node_ids(NODES_PER_REQUEST - len(names))])
         )
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
@@ -197,7 +197,7 @@ class _Repair:
     def _descents_with_trees(self, view: View) -> Iterator[tuple[RemoteTreeWalk, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
-        for descent, tree in zip((self.live_descent, self.graves), ours, strict=True):
+        for descent, tree in zip((self.live_descent, self.tombstone_descent), ours, strict=True):
             yield descent, LocalTree(tree.root, partial(_read_node_or_report_loss, tree.read))
 
     def _compare_roots(self) -> None:
