@@ -113,7 +113,7 @@ class ConsistencyGuarantees:
         for link in self._links().values():
             link.wake()
 
-    async def begin(
+    async def begin_write(
         self,
         level: Level | None,
         path: TreePath | None,
