@@ -117,7 +117,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
     with suppress(AeorError):
         path = call.path if call.request.scope["path_prefix"] == b"/files/" else None
     timeout_s = _ack_timeout(call, guarantees)
-    await guarantees.catch_up(path, timeout_s)
+    await guarantees.pull_from_majority(path, timeout_s)
     read_error: AeorError | None = None
     try:
         yield

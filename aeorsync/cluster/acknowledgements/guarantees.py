@@ -206,7 +206,7 @@ class ConsistencyGuarantees:
         if self.writers.has_waiting_clients:
             await self.writers.release()
 
-    async def catch_up(self, path: TreePath | None, timeout_s: float) -> None:
+    async def pull_from_majority(self, path: TreePath | None, timeout_s: float) -> None:
         """Pull from a majority of the voters, so that a local read sees all their writes.
 
         ``path`` covers its whole subtree, and None means any path. Raises QuorumError if too few
@@ -238,7 +238,7 @@ class ConsistencyGuarantees:
         """Wait until a majority has the data that was just read on this node.
 
         Otherwise a later read on another node could still return an older version. ``path`` and
-        the error are as in `catch_up`.
+        the error are as in `pull_from_majority`.
         """
         await self.writers.wait_for_majority(self._repository.head.seq, path, timeout_s)
 

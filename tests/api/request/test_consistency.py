@@ -106,7 +106,7 @@ def test_quorum_read_shows_no_write_that_a_quorum_has_not_acknowledged(
         await call.client.put("/files/a", content=b"1")
 
     # A local write arrives after the catch-up with all peers and before the read.
-    monkeypatch.setattr(call.here.node.member.guarantees, "catch_up", write_meanwhile)
+    monkeypatch.setattr(call.here.node.member.guarantees, "pull_from_majority", write_meanwhile)
     assert problem(call("GET", "/files/a", headers=READ)) == TOO_FEW
     tell(call)
     assert call("GET", "/files/a", headers=READ).text == "1"

@@ -72,7 +72,7 @@ async def _read(run: Whole, node: Node, live: Live, path: str) -> None:
     key = to_key(parse(path))
     before = [version for at, version in run.answered if at == key]
     guarantees = live.member.guarantees
-    await guarantees.catch_up(parse(path), _PATIENCE_S)
+    await guarantees.pull_from_majority(parse(path), _PATIENCE_S)
     for version in before:
         require(_holds(node, key, version), f"node {node.id} does not show {version.id}")
     entry = node.entry(key)
