@@ -255,7 +255,7 @@ class ConsistencyGuarantees:
         # Recount each time, because a peer may have reported members that this node did not know.
         voters = await self.voters()
         gaps = voters.exclusions_for_read(path)
-        responded = (done & self.positions.voting_nodes() - gaps.unsure) | voters.here
+        responded = (done & self.positions.voting_nodes() - gaps.unsure) | voters.own_vote
         return is_level_satisfied("quorum", responded, voters.members - gaps.absent, voters.own)
 
     def peer_lag(self, node_id: int) -> PeerLag | None:

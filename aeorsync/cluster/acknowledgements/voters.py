@@ -68,7 +68,7 @@ class Voters(msgspec.Struct, frozen=True):
     placement: Placement | None = None
 
     @property
-    def here(self) -> Nodes:
+    def own_vote(self) -> Nodes:
         """This node, if its own copy counts as a vote."""
         return _NO_NODES if self.is_joining else frozenset((self.own,))
 

@@ -145,7 +145,7 @@ class WaitingWriters:
     def require_quorum(self, level: Level, exclusions: set[QuorumExclusions]) -> None:
         """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
-        reachable = self._positions.reachable() | voters.here
+        reachable = self._positions.reachable() | voters.own_vote
         for exclusion in exclusions:
             asked, present = voters.members - exclusion.absent, reachable - exclusion.unsure
             if not is_level_satisfied(level, present, asked, voters.own):
@@ -219,7 +219,7 @@ class WaitingWriters:
             is_level_satisfied(
                 writer.level,
                 self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
-                | voters.here,
+                | voters.own_vote,
                 voters.members - exclusion.absent,
                 voters.own,
             )
@@ -232,7 +232,7 @@ class WaitingWriters:
             self._positions.nodes_with_write(writer.seq, writer.filter_generation, exclusion)
             for exclusion in writer.exclusions
         ]
-        return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
+        return (frozenset.intersection(*held) | self.voters.own_vote) & self.voters.members
 
     def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
         holders, voters = self._holders(writer), self.voters.members
