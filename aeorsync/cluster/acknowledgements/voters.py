@@ -281,7 +281,7 @@ class PeerPositions:
         """Return the peers that report that they vote."""
         return frozenset(node for node, position in self._known.items() if position.votes)
 
-    def reachable(self) -> Nodes:
+    def reachable_voters(self) -> Nodes:
         """Return the peers that can be expected to acknowledge what is written now."""
         return frozenset(
             node

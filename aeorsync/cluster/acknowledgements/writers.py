@@ -145,7 +145,7 @@ class WaitingWriters:
     def require_quorum(self, level: Level, exclusions: set[QuorumExclusions]) -> None:
         """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
-        reachable = self._positions.reachable() | voters.own_vote
+        reachable = self._positions.reachable_voters() | voters.own_vote
         for exclusion in exclusions:
             asked, present = voters.members - exclusion.absent, reachable - exclusion.unsure
             if not is_level_satisfied(level, present, asked, voters.own):
