@@ -376,7 +376,9 @@ class Member:
             takes and link.is_active, takes, record.sync_paths, record.effective_excludes
         )
 
-    def wake_peer_connection(self, node_id: int, *, repair: bool = False, address: str | None = None) -> None:
+    def wake_peer_connection(
+        self, node_id: int, *, repair: bool = False, address: str | None = None
+    ) -> None:
         """Pull from a peer that reported changes, without waiting for the next interval.
 
         Links whose node id is not known yet are woken too, because they may lead to that peer.

@@ -151,7 +151,10 @@ class _Repair:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
         header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
-        self.live_descent, self.tombstone_descent = RemoteTreeWalk(theirs[0]), RemoteTreeWalk(theirs[1])
+        self.live_descent, self.tombstone_descent = (
+            RemoteTreeWalk(theirs[0]),
+            RemoteTreeWalk(theirs[1]),
+        )
         self.report.is_ahead = False
         await blocking.run(self._compare_roots)
         is_whole = True
@@ -181,7 +184,9 @@ class _Repair:
         names = self.live_descent.needed_node_ids(NODES_PER_REQUEST)
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(
-            dict.fromkeys([*names, *self.tombstone_descent.needed_node_ids(NODES_PER_REQUEST - len(names))])
+            dict.fromkeys(
+                [*names, *self.tombstone_descent.needed_node_ids(NODES_PER_REQUEST - len(names))]
+            )
         )
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:

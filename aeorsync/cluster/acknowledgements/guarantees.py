@@ -204,7 +204,7 @@ class ConsistencyGuarantees:
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
         await self.vote.start_voting_if_ready()
         if self.writers.has_waiting_clients:
-            await self.writers.release()
+            await self.writers.release_acknowledged()
 
     async def pull_from_majority(self, path: TreePath | None, timeout_s: float) -> None:
         """Pull from a majority of the voters, so that a local read sees all their writes.

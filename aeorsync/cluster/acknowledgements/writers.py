@@ -201,7 +201,7 @@ class WaitingWriters:
                 raise self._make_unconfirmed_error(writer, timeout_s) from None
         return self._holders(writer)
 
-    async def release(self) -> None:
+    async def release_acknowledged(self) -> None:
         """Release the requests that have enough acknowledgements, after a peer's report."""
         self.voters = await self._count_voters()
         for writer in self.waiting:
