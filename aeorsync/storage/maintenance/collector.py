@@ -233,7 +233,7 @@ class _CollectionRun:
             protected=self.criteria.eviction.protected,
             placement=self.repository.placement,
             released=self.criteria.released,
-            is_fine=not self.criteria.garbage,
+            is_precise=not self.criteria.garbage,
         )
 
     @property

@@ -48,14 +48,14 @@ class Marking:
         protected: Container[bytes] = (),
         placement: ContentPlacement = ALL,
         released: ReleasedFiles = NOTHING,
-        is_fine: bool = False,
+        is_precise: bool = False,
     ) -> None:
         """Start with nothing marked.
 
         The chunks of files deleted before ``deleted_since`` (milliseconds since the Unix epoch)
         are not marked. The chunks of versions replaced before ``replaced_since`` are not marked
         either, unless their keys are in ``protected``. ``check`` is called regularly and may raise
-        an exception to stop the marking. For ``is_fine``, see `BloomFilter`.
+        an exception to stop the marking. For ``is_precise``, see `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
@@ -69,7 +69,7 @@ class Marking:
         self.nodes: set[bytes] = set()
         held = store.sizes().chunks
         # Ids of marked chunks, manifest pieces included.
-        self.chunks = BloomFilter(held, salt, is_fine=is_fine)
+        self.chunks = BloomFilter(held, salt, is_precise=is_precise)
         # Chunks of released files; a marked file may need them, too.
         self.released = BloomFilter(held if released else 0, salt)
         self.versions = 0  # number of versions read
@@ -97,7 +97,7 @@ class Marking:
         """Record as damage that a previously complete tree has lost its root."""
         self.damage = self.damage or f"{name} is incomplete on this node: its root is missing"
 
-    def _add_tree(self, root: bytes, tolerant: str | None) -> None:
+    def _add_tree(self, root: bytes, snapshot_name: str | None) -> None:
         waiting = [root]
         while waiting:
             name = waiting.pop()
@@ -106,10 +106,10 @@ class Marking:
             try:
                 node = stored_node(self._store, name)
             except CorruptError as error:
-                if tolerant is None:
+                if snapshot_name is None:
                     raise
                 self.damage = (
-                    self.damage or f"{tolerant} is incomplete on this node: {error.message}"
+                    self.damage or f"{snapshot_name} is incomplete on this node: {error.message}"
                 )
                 continue
             self.nodes.add(name)
@@ -190,16 +190,16 @@ class BloomFilter:
     therefore has different false positives.
     """
 
-    def __init__(self, expected: int, salt: int, *, is_fine: bool = False) -> None:
+    def __init__(self, expected: int, salt: int, *, is_precise: bool = False) -> None:
         """Create an empty filter.
 
         Adding more ids than ``expected`` raises the false positive rate. ``salt`` (0 to 2**64 - 1)
-        determines which ids are false positives. With ``is_fine``, the filter uses four times the
+        determines which ids are false positives. With ``is_precise``, the filter uses four times the
         memory and has a false positive rate of one in 30 billion.
         """
-        self._words = _more_words if is_fine else _unpack_4_words
+        self._words = _more_words if is_precise else _unpack_4_words
         # With an odd size, the salt changes every remainder.
-        self._size = max(_MIN_BITS, expected * _BITS_PER_ID) * (4 if is_fine else 1) | 1
+        self._size = max(_MIN_BITS, expected * _BITS_PER_ID) * (4 if is_precise else 1) | 1
         self._bits = bytearray(self._size // 8 + 1)
         self._salt = salt
 
