@@ -71,10 +71,10 @@ class PurgeWorker:
         repository: Repository,
         collector: GarbageCollector,
         wall: WallClock,
-        forget_texts: Callable[[], None],
+        clear_search_index: Callable[[], None],
         passes_from: Callable[[int, TreePath], bool] = lambda _node, _path: True,
     ) -> None:
-        """``forget_texts`` removes the search index, which may contain text of purged files.
+        """``clear_search_index`` removes the search index, which may contain text of purged files.
 
         ``passes_from`` returns whether peer connection filters let a path replicate from a node to
         this node.
@@ -83,7 +83,7 @@ class PurgeWorker:
         self._repository = repository
         self._collector = collector
         self._wall = wall
-        self._forget_texts = forget_texts
+        self._forget_texts = clear_search_index
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
         self._open = FollowedRecords(repository, PURGES, self._read_open, nothing, also=(MEMBERS,))
