@@ -19,9 +19,9 @@ MAX_RELEASED: Final = 500_000
 _BYTES: Final = 16
 
 
-def mark_of(key: bytes, whole: bytes) -> bytes:
+def mark_of(key: bytes, file_hash: bytes) -> bytes:
     """Return an identifier for the pair of a tree key and a content hash."""
-    return content_hash(whole + key)[:_BYTES]
+    return content_hash(file_hash + key)[:_BYTES]
 
 
 class ReleasedFiles:
@@ -48,9 +48,9 @@ class ReleasedFiles:
     def __len__(self) -> int:
         return len(self._marks)
 
-    def has(self, key: bytes, whole: bytes) -> bool:
+    def has(self, key: bytes, file_hash: bytes) -> bool:
         """Whether the content with a hash was released at the path with a tree key."""
-        return mark_of(key, whole) in self._marks
+        return mark_of(key, file_hash) in self._marks
 
     def narrow(self, marks: Iterable[bytes]) -> None:
         """Restrict the release to ``marks``. Call this before anything is dropped."""
