@@ -152,8 +152,8 @@ class _VerificationRun:
             for start in range(0, len(locations), _PEEK):
                 some = locations[start : start + _PEEK]
                 names = [name for _, _, name, _ in some]
-                sound = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
-                self._damaged.update(name for name in names if name not in sound)
+                intact = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
+                self._damaged.update(name for name in names if name not in intact)
                 self.found.chunks += len(some)
                 self.found.chunk_bytes += sum(stored for _, _, _, stored in some)
                 self._progress("chunks", self.found.chunks, total)
@@ -174,7 +174,7 @@ class _VerificationRun:
                 text = "is listed as a conflict but does not exist"
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
-            self._check(key, data, DELETED, is_grave=True)
+            self._check(key, data, DELETED, is_tombstone=True)
         self._was_hidden = self._hides_snapshots
         if not self._was_hidden:
             self._check_snapshots()
@@ -197,7 +197,7 @@ class _VerificationRun:
                 self.found.add("snapshot", None, "its tree is missing on this node", kept.name)
                 continue
             for key, data in self._walk(kept.root, kept.name):
-                self._check(key, data, kept.name, is_grave=kept.is_tombstone_tree)
+                self._check(key, data, kept.name, is_tombstone=kept.is_tombstone_tree)
             if self._absent and kept.name not in self.found.awaited:
                 self.found.awaited.append(kept.name)
         self._absent = None
@@ -257,7 +257,7 @@ class _VerificationRun:
 
     # Entries and files
 
-    def _check(self, key: bytes, data: bytes, where: str, *, is_grave: bool = False) -> None:
+    def _check(self, key: bytes, data: bytes, where: str, *, is_tombstone: bool = False) -> None:
         path = format_tree_key(key)
         self.found.entries += 1
         try:
@@ -266,15 +266,15 @@ class _VerificationRun:
         except AeorError as error:
             self.found.add("entry", path, error.message, where)
             return
-        sight = visible_versions(entry)
-        if sight.is_live == is_grave:
+        visible = visible_versions(entry)
+        if visible.is_live == is_tombstone:
             word = (
                 "a live entry in the tombstone tree"
-                if is_grave
+                if is_tombstone
                 else "a tombstone in the live tree"
             )
             self.found.add("entry", path, f"it is {word}", where)
-        if where == CURRENT and sight.losers and key not in self._conflicts:
+        if where == CURRENT and visible.losers and key not in self._conflicts:
             self.found.add("conflict", path, "is in conflict but missing from the conflict list")
         known = frozenset() if where == CURRENT else self._contents_now(key)
         may_lack = self._repository.placement.is_limited_at(key)
@@ -408,12 +408,12 @@ class _VerificationRun:
         self._damaged = set()
 
 
-def _describe_range(place: TreePosition) -> str:
-    if place.last is None:
+def _describe_range(position: TreePosition) -> str:
+    if position.last is None:
         return "the whole tree"
     first = (
         "the first entry"
-        if place.after is None
-        else f"the entry after {format_tree_key(place.after)}"
+        if position.after is None
+        else f"the entry after {format_tree_key(position.after)}"
     )
-    return f"from {first} to {format_tree_key(place.last)}"
+    return f"from {first} to {format_tree_key(position.last)}"
