@@ -130,7 +130,7 @@ class Marking:
                 continue
             try:
                 if is_elsewhere:
-                    self._add_elsewhere(key, version.content)
+                    self._add_remote_content(key, version.content)
                 else:
                     self._add_content(version.content)
             except CorruptError as error:
@@ -152,7 +152,7 @@ class Marking:
         # Update only now: a missing piece ends the loop while other pieces' chunks are unmarked.
         self._pieces |= read
 
-    def _add_elsewhere(self, key: bytes, content: Content) -> None:
+    def _add_remote_content(self, key: bytes, content: Content) -> None:
         """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
         marks = self.released if self._files.has(key_of_path(key), content.hash) else self.chunks
         waiting = [(content.depth, content.refs)]
