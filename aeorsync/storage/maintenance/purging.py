@@ -86,7 +86,7 @@ class PurgeWorker:
         self._forget_texts = clear_search_index
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
-        self._open = FollowedRecords(repository, PURGES, self._read_open, nothing, also=(MEMBERS,))
+        self._open = FollowedRecords(repository, PURGES, self._read_unfinished_purges, nothing, also=(MEMBERS,))
         # Pairs of a purge and the trees of a snapshot or fork that contain none of its data.
         self._clean: set[tuple[str, tuple[bytes, bytes]]] = set()
         # Trees that were incomplete on this node.
@@ -122,7 +122,7 @@ class PurgeWorker:
                 due.append(purge)
         return self._collect(due) and is_done
 
-    def _read_open(self) -> Sequence[Purge]:
+    def _read_unfinished_purges(self) -> Sequence[Purge]:
         """Return the purges that at least one member has not completed."""
         members = Members(self._repository).all().values()
         nodes = {self._node, *(one.node_id for one in members if not one.is_removed)}
