@@ -120,7 +120,7 @@ class PurgeWorker:
                 is_done = False
             elif not was_done:
                 due.append(purge)
-        return self._collect(due) and is_done
+        return self._collect_garbage(due) and is_done
 
     def _read_unfinished_purges(self) -> Sequence[Purge]:
         """Return the purges that at least one member has not completed."""
@@ -202,7 +202,7 @@ class PurgeWorker:
                     self._repository, record, purge.path, purge.seen, applies, purge.current
                 )
 
-    def _collect(self, due: Sequence[Purge]) -> bool:
+    def _collect_garbage(self, due: Sequence[Purge]) -> bool:
         """Remove the content of purged files; return False if some must remain for now."""
         if not due:
             return True
