@@ -83,7 +83,7 @@ class PurgeWorker:
         self._repository = repository
         self._collector = collector
         self._wall = wall
-        self._forget_texts = clear_search_index
+        self._clear_search_index = clear_search_index
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
         self._open = FollowedRecords(repository, PURGES, self._read_unfinished_purges, nothing, also=(MEMBERS,))
@@ -225,7 +225,7 @@ class PurgeWorker:
             self._report_status(purge, _COLLECTING)
         held_back = self._collector.run(at_once=True).held_back
         if held_back is None:
-            self._forget_texts()
+            self._clear_search_index()
         for purge in due:
             report_purge_status(self._repository, purge, held_back or "")
         if held_back is not None:
