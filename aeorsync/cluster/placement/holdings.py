@@ -107,7 +107,7 @@ class Holdings:
         if not released:
             return released
         confirmed = await self.confirmed(spare)
-        released.narrow(one.mark for one in confirmed)
+        released.restrict_to(one.mark for one in confirmed)
         self.has_surplus |= len(confirmed) < len(spare)
         _log.info("files asked for", spare=len(spare), confirmed=len(released))
         return released

@@ -52,7 +52,7 @@ class ReleasedFiles:
         """Whether the content with a hash was released at the path with a tree key."""
         return mark_of(key, file_hash) in self._marks
 
-    def narrow(self, marks: Iterable[bytes]) -> None:
+    def restrict_to(self, marks: Iterable[bytes]) -> None:
         """Restrict the release to ``marks``. Call this before anything is dropped."""
         self._marks = self._marks.intersection(marks)
 
