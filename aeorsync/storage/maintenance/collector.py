@@ -357,7 +357,7 @@ class _CollectionRun:
                 "remaining garbage"
             )
             return False
-        if not self.criteria.released.holds_for(self.repository.placement.digest):
+        if not self.criteria.released.is_valid_for(self.repository.placement.digest):
             self._held_back = _PLACEMENT_CHANGED
             return False
         return self._marking.damage is None

@@ -56,7 +56,7 @@ class ReleasedFiles:
         """Restrict the release to ``marks``. Call this before anything is dropped."""
         self._marks = self._marks.intersection(marks)
 
-    def holds_for(self, placement: str) -> bool:
+    def is_valid_for(self, placement: str) -> bool:
         """Whether the confirmations of other nodes are still valid for this placement."""
         return not self._marks or (placement == self._placement and self._is_fresh())
 

@@ -58,7 +58,7 @@ class Story:
 
     def has(self, released: ReleasedFiles) -> bool:
         """Return whether a release by the writer is valid and includes the file."""
-        is_valid = released.holds_for(self.writer.placement.digest)
+        is_valid = released.is_valid_for(self.writer.placement.digest)
         is_permitted = PERMIT.read(self.writer.disk) == released.permit
         return released.has(self.key, self.content.hash) and is_valid and is_permitted
 
