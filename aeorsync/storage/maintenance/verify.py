@@ -175,12 +175,12 @@ class _VerificationRun:
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
             self._check(key, data, DELETED, is_tombstone=True)
-        self._was_hidden = self._hides_snapshots
+        self._was_hidden = self._has_unreadable_snapshot
         if not self._was_hidden:
             self._check_snapshots()
 
     @property
-    def _hides_snapshots(self) -> bool:
+    def _has_unreadable_snapshot(self) -> bool:
         """Whether the record of a snapshot cannot be read, so that the list is incomplete."""
         return any(failed.path.startswith(SNAPSHOTS) for failed in self._failed)
 
@@ -367,7 +367,7 @@ class _VerificationRun:
         if repair:
             self._repair()
         blamed = self._chunks_of_failed_files()
-        if self._was_hidden and not self._hides_snapshots:
+        if self._was_hidden and not self._has_unreadable_snapshot:
             self._check_snapshots()
             if repair:
                 self._repair()
