@@ -136,7 +136,7 @@ class _VerificationRun:
         self._failed: list[_UnreadableFile] = []
         self._seen: set[bytes] = {EMPTY_ROOT}
         self._conflicts: set[bytes] = set()
-        self._was_hidden = False
+        self._skipped_snapshots = False
         self._were_whole = {*COMPLETE_TREES.all(repository), *DAMAGED_TREES.all(repository)}
         self._absent: set[bytes] | None = None
         """Missing parts of the tree being checked, or None if that tree must be complete."""
@@ -175,8 +175,8 @@ class _VerificationRun:
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
             self._check(key, data, DELETED, is_tombstone=True)
-        self._was_hidden = self._has_unreadable_snapshot
-        if not self._was_hidden:
+        self._skipped_snapshots = self._has_unreadable_snapshot
+        if not self._skipped_snapshots:
             self._check_snapshots()
 
     @property
@@ -367,11 +367,11 @@ class _VerificationRun:
         if repair:
             self._repair()
         blamed = self._chunks_of_failed_files()
-        if self._was_hidden and not self._has_unreadable_snapshot:
+        if self._skipped_snapshots and not self._has_unreadable_snapshot:
             self._check_snapshots()
             if repair:
                 self._repair()
-        elif self._was_hidden:
+        elif self._skipped_snapshots:
             self.found.add(
                 "snapshot", None, "the snapshot records are damaged, so no snapshot was checked"
             )
