@@ -212,7 +212,7 @@ class _VerificationRun:
         waiting = [TreePosition(root)]
         while waiting:
             position = waiting.pop()
-            if position.name in self._seen or self._is_awaited(position.name):
+            if position.name in self._seen or self._record_if_not_fetched(position.name):
                 continue
             self._seen.add(position.name)
             node, problem = self._node(position.name)
@@ -229,7 +229,7 @@ class _VerificationRun:
             else:
                 yield from zip(node.keys, node.values, strict=True)
 
-    def _is_awaited(self, name: bytes) -> bool:
+    def _record_if_not_fetched(self, name: bytes) -> bool:
         """Whether a node is missing in a tree that may be incomplete; record it if so."""
         if self._absent is None or not self._store.missing_nodes([name]):
             return False
