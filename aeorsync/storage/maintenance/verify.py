@@ -168,13 +168,13 @@ class _VerificationRun:
             after = keys[-1]
             self._conflicts.update(keys)
         for key, data in self._walk(head.root, CURRENT):
-            self._check(key, data, CURRENT)
+            self._check_entry(key, data, CURRENT)
         for key in sorted(self._conflicts):
             if self._current(key) is None:
                 text = "is listed as a conflict but does not exist"
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
-            self._check(key, data, DELETED, is_tombstone=True)
+            self._check_entry(key, data, DELETED, is_tombstone=True)
         self._skipped_snapshots = self._has_unreadable_snapshot
         if not self._skipped_snapshots:
             self._check_snapshots()
@@ -197,7 +197,7 @@ class _VerificationRun:
                 self.found.add("snapshot", None, "its tree is missing on this node", kept.name)
                 continue
             for key, data in self._walk(kept.root, kept.name):
-                self._check(key, data, kept.name, is_tombstone=kept.is_tombstone_tree)
+                self._check_entry(key, data, kept.name, is_tombstone=kept.is_tombstone_tree)
             if self._absent and kept.name not in self.found.awaited:
                 self.found.awaited.append(kept.name)
         self._absent = None
@@ -257,7 +257,7 @@ class _VerificationRun:
 
     # Entries and files
 
-    def _check(self, key: bytes, data: bytes, where: str, *, is_tombstone: bool = False) -> None:
+    def _check_entry(self, key: bytes, data: bytes, where: str, *, is_tombstone: bool = False) -> None:
         path = format_tree_key(key)
         self.found.entries += 1
         try:
