@@ -276,13 +276,13 @@ class _VerificationRun:
             self.found.add("entry", path, f"it is {word}", where)
         if where == CURRENT and visible.losers and key not in self._conflicts:
             self.found.add("conflict", path, "is in conflict but missing from the conflict list")
-        known = frozenset() if where == CURRENT else self._contents_now(key)
+        known = frozenset() if where == CURRENT else self._current_contents(key)
         may_lack = self._repository.placement.is_limited_at(key)
         for version in entry.versions:
             if version.content not in known:
                 self._check_content(path, version, where, may_lack=may_lack)
 
-    def _contents_now(self, key: bytes) -> frozenset[Content]:
+    def _current_contents(self, key: bytes) -> frozenset[Content]:
         """Return the contents of the current entry at a key, which were checked already."""
         entry = self._current(key) or Entry(())
         return frozenset(v.content for v in entry.versions if not v.deleted)
