@@ -170,7 +170,7 @@ class _VerificationRun:
         for key, data in self._walk(head.root, CURRENT):
             self._check_entry(key, data, CURRENT)
         for key in sorted(self._conflicts):
-            if self._current(key) is None:
+            if self._current_entry(key) is None:
                 text = "is listed as a conflict but does not exist"
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
@@ -284,10 +284,10 @@ class _VerificationRun:
 
     def _current_contents(self, key: bytes) -> frozenset[Content]:
         """Return the contents of the current entry at a key, which were checked already."""
-        entry = self._current(key) or Entry(())
+        entry = self._current_entry(key) or Entry(())
         return frozenset(v.content for v in entry.versions if not v.deleted)
 
-    def _current(self, key: bytes) -> Entry | None:
+    def _current_entry(self, key: bytes) -> Entry | None:
         try:
             data = merkle.get(self._view.head.root, self._cache.read, key)
         except CorruptError:
