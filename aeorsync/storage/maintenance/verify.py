@@ -313,7 +313,7 @@ class _VerificationRun:
         self._progress("files", self.found.files, 0)
         if self._problem(content) is None:
             return
-        if may_lack and self._is_elsewhere(content):
+        if may_lack and self._is_stored_elsewhere(content):
             self.found.elsewhere += 1
         elif self._absent is None or not self._damaged.isdisjoint(
             self._find_required_chunks(content)
@@ -322,7 +322,7 @@ class _VerificationRun:
         else:
             self._absent.add(content.hash)
 
-    def _is_elsewhere(self, content: Content) -> bool:
+    def _is_stored_elsewhere(self, content: Content) -> bool:
         """Whether chunks of a file are missing, but none was damaged or lost here."""
         needed = self._find_required_chunks(content)
         lost = self._repository.damage.is_lost
