@@ -311,7 +311,7 @@ class _VerificationRun:
     def _check_file(self, path: str, content: Content, where: str, *, may_lack: bool) -> None:
         self.found.files += 1
         self._progress("files", self.found.files, 0)
-        if self._problem(content) is None:
+        if self._find_content_problem(content) is None:
             return
         if may_lack and self._is_stored_elsewhere(content):
             self.found.elsewhere += 1
@@ -328,7 +328,7 @@ class _VerificationRun:
         lost = self._repository.damage.is_lost
         return self._damaged.isdisjoint(needed) and not any(map(lost, needed))
 
-    def _problem(self, content: Content) -> str | None:
+    def _find_content_problem(self, content: Content) -> str | None:
         try:
             self._reader.check_content(content)
         except CorruptError as error:
@@ -376,7 +376,7 @@ class _VerificationRun:
                 "snapshot", None, "the snapshot records are damaged, so no snapshot was checked"
             )
         for failed in self._failed:
-            problem = self._problem(failed.content)
+            problem = self._find_content_problem(failed.content)
             if problem is not None:
                 self.found.add("file", failed.path, problem, failed.tree)
         left = self._damaged - blamed
@@ -398,7 +398,7 @@ class _VerificationRun:
             recovered |= found
             # A recovered manifest piece may list further chunks to recover.
             wanted = self._chunks_of_failed_files()
-        self._failed = [f for f in self._failed if self._problem(f.content) is not None]
+        self._failed = [f for f in self._failed if self._find_content_problem(f.content) is not None]
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
         # Chunks that the index lost earlier are fetched from peers, like newly found damage.
