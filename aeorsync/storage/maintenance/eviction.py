@@ -39,7 +39,7 @@ from aeorsync.storage.store.disk_space import format_size
 from aeorsync.storage.store.notes import DECIMAL, Note, as_json
 from aeorsync.storage.tree.views import View
 
-PART: Final = 4
+VERSION_SPACE_DIVISOR: Final = 4
 """Unprotected versions take at most the size of the disk divided by this."""
 SERIES_GAP_MS: Final = 12 * HOUR_MS
 """Minimum gap between two series of changes to a file."""
@@ -113,7 +113,7 @@ def plan_eviction(
     disk_space = repository.store.disk_space
     total, held = disk_space.total(), repository.store.sizes().chunk_bytes
     lacking = total // _FREE_PART - disk_space.spare() if disk_space.is_short else 0
-    if held <= total // PART and lacking <= 0:
+    if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
     marks = Marking(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
@@ -127,7 +127,7 @@ def plan_eviction(
     if lacking > 0:
         swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
         lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
-    since = _cutoff(versions, min(total // PART, sum(one.size for one in versions) - lacking))
+    since = _cutoff(versions, min(total // VERSION_SPACE_DIVISOR, sum(one.size for one in versions) - lacking))
     since = min(since, now_ms - HOUR_MS)
     evicted = [one for one in versions if one.replaced_ms < since]
     is_short = sum(one.size for one in evicted) < lacking
