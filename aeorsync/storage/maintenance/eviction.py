@@ -43,7 +43,7 @@ VERSION_SPACE_DIVISOR: Final = 4
 """Unprotected versions take at most the size of the disk divided by this."""
 SERIES_GAP_MS: Final = 12 * HOUR_MS
 """Minimum gap between two series of changes to a file."""
-_FREE_PART: Final = 20
+_FREE_SPACE_DIVISOR: Final = 20
 """On a full disk, eviction frees the size of the disk divided by this."""
 _OUTLIER_PART: Final = 4
 """A last good version is protected up to the size of all of them divided by this."""
@@ -112,7 +112,7 @@ def plan_eviction(
     """
     disk_space = repository.store.disk_space
     total, held = disk_space.total(), repository.store.sizes().chunk_bytes
-    lacking = total // _FREE_PART - disk_space.spare() if disk_space.is_short else 0
+    lacking = total // _FREE_SPACE_DIVISOR - disk_space.spare() if disk_space.is_short else 0
     if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
@@ -245,7 +245,7 @@ def describe(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
     disk_space = repository.store.disk_space
-    is_full = disk_space.spare() < disk_space.total() // _FREE_PART
+    is_full = disk_space.spare() < disk_space.total() // _FREE_SPACE_DIVISOR
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of "
