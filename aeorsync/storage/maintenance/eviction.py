@@ -45,7 +45,7 @@ SERIES_GAP_MS: Final = 12 * HOUR_MS
 """Minimum gap between two series of changes to a file."""
 _FREE_SPACE_DIVISOR: Final = 20
 """On a full disk, eviction frees the size of the disk divided by this."""
-_OUTLIER_PART: Final = 4
+_OUTLIER_DIVISOR: Final = 4
 """A last good version is protected up to the size of all of them divided by this."""
 _REPORT_MS: Final = 7 * DAY_MS
 """Time for which the status reports an eviction."""
@@ -143,7 +143,7 @@ def _classify(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[
         times.update((one.key, one.past.until) for one in versions)
         if (good := _last_good(versions)) is not None:
             sizes[good.key] = good.past.version.content.size
-    largest = sum(sizes.values()) // _OUTLIER_PART
+    largest = sum(sizes.values()) // _OUTLIER_DIVISOR
     protected = [key for key, size in sizes.items() if size <= largest]
     for key in protected:
         del times[key]
