@@ -46,7 +46,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
     EvictionPlan,
-    KeptSince,
+    RetentionCutoffs,
     plan_eviction,
     record_cutoffs,
     record_eviction,
@@ -181,7 +181,7 @@ class GarbageCollector:
             )
             if dry_run:
                 return run.dry_run_report()
-            kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
+            kept = RetentionCutoffs(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
             record_cutoffs(self._repository, kept)
             disk_space.is_pressed = False
             try:

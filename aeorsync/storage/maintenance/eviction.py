@@ -54,7 +54,7 @@ _REPLACED: Final = Note(MAINTENANCE_NOTES, "replaced since", DECIMAL)
 _log = get_logger(__name__)
 
 
-class KeptSince(NamedTuple):
+class RetentionCutoffs(NamedTuple):
     """The cutoff times before which a node no longer retains content.
 
     Times are in milliseconds since the Unix epoch. A value of 0 means that all content is
@@ -65,12 +65,12 @@ class KeptSince(NamedTuple):
     replaced: int  # earliest replacement time of retained versions
 
 
-def kept_since(repository: Repository) -> KeptSince:
+def kept_since(repository: Repository) -> RetentionCutoffs:
     """Return the cutoff times that previous garbage collections have applied."""
-    return KeptSince(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
+    return RetentionCutoffs(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
 
 
-def record_cutoffs(repository: Repository, now: KeptSince) -> None:
+def record_cutoffs(repository: Repository, now: RetentionCutoffs) -> None:
     """Record the cutoff times of a garbage collection before it removes anything."""
     before = kept_since(repository)
     if now.deleted > before.deleted:
