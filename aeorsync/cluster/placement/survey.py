@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
-from aeorsync.storage.maintenance.eviction import kept_since
+from aeorsync.storage.maintenance.eviction import read_cutoffs
 from aeorsync.storage.maintenance.released import mark_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -110,7 +110,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
     Only folders that limit their copies are included, and evicted versions are left out. The
     caller must close the iterator.
     """
-    placement, since = repository.placement, kept_since(repository)
+    placement, since = repository.placement, read_cutoffs(repository)
     with repository.view() as view:
         # A live path also holds a deleted file, if another version was written concurrently.
         for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):

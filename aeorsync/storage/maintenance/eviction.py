@@ -65,14 +65,14 @@ class RetentionCutoffs(NamedTuple):
     replaced: int  # earliest replacement time of retained versions
 
 
-def kept_since(repository: Repository) -> RetentionCutoffs:
+def read_cutoffs(repository: Repository) -> RetentionCutoffs:
     """Return the cutoff times that previous garbage collections have applied."""
     return RetentionCutoffs(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
 
 
 def record_cutoffs(repository: Repository, now: RetentionCutoffs) -> None:
     """Record the cutoff times of a garbage collection before it removes anything."""
-    before = kept_since(repository)
+    before = read_cutoffs(repository)
     if now.deleted > before.deleted:
         _DELETED.write(repository, now.deleted)
     if now.replaced > before.replaced:
