@@ -121,7 +121,7 @@ def plan_eviction(
         marks.add_head_tree(view.head.root)
         for root, name in kept_roots(repository).items():
             marks.add_snapshot_tree(root, name)
-        protected, others = _classify(view, check)
+        protected, others = _split_protected_versions(view, check)
         last_good = _measure(repository, view, protected, marks, check)
         versions = _measure(repository, view, others, marks, check)
     if lacking > 0:
@@ -134,7 +134,7 @@ def plan_eviction(
     return EvictionPlan(since, frozenset(protected), evicted, last_good if is_short else ())
 
 
-def _classify(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[bytes]]:
+def _split_protected_versions(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[bytes]]:
     """Return the keys of the protected versions, and of the other versions (newest first)."""
     sizes: dict[bytes, int] = {}
     times: dict[bytes, int] = {}
