@@ -141,7 +141,7 @@ def _split_protected_versions(view: View, check: Callable[[], None]) -> tuple[li
     for _, versions in replaced_by_path(view):
         check()
         times.update((one.key, one.past.until) for one in versions)
-        if (good := _last_good(versions)) is not None:
+        if (good := _last_good_version(versions)) is not None:
             sizes[good.key] = good.past.version.content.size
     largest = sum(sizes.values()) // _OUTLIER_DIVISOR
     protected = [key for key, size in sizes.items() if size <= largest]
@@ -150,7 +150,7 @@ def _split_protected_versions(view: View, check: Callable[[], None]) -> tuple[li
     return protected, sorted(times, key=times.__getitem__, reverse=True)
 
 
-def _last_good(versions: Sequence[ReplacedVersion]) -> ReplacedVersion | None:
+def _last_good_version(versions: Sequence[ReplacedVersion]) -> ReplacedVersion | None:
     """Return the version that a file had before its latest series of changes."""
     good, previous_ms = None, 0
     for one in sorted(versions, key=lambda one: one.past.until):
