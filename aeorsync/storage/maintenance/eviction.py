@@ -122,8 +122,8 @@ def plan_eviction(
         for root, name in kept_roots(repository).items():
             marks.add_snapshot_tree(root, name)
         protected, others = _split_protected_versions(view, check)
-        last_good = _measure(repository, view, protected, marks, check)
-        versions = _measure(repository, view, others, marks, check)
+        last_good = _mark_and_measure_versions(repository, view, protected, marks, check)
+        versions = _mark_and_measure_versions(repository, view, others, marks, check)
     if lacking > 0:
         swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
         lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
@@ -161,7 +161,7 @@ def _last_good_version(versions: Sequence[ReplacedVersion]) -> ReplacedVersion |
     return good
 
 
-def _measure(
+def _mark_and_measure_versions(
     repository: Repository,
     view: View,
     keys: Sequence[bytes],
