@@ -102,7 +102,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
             full_disk=disk_warning(await blocking.run(disk_used_fraction, node.folder)),
             old_versions=await blocking.run(
-                eviction.describe, node.repository, node.wall.now_ms()
+                eviction.describe_evictions, node.repository, node.wall.now_ms()
             ),
         )
     )

@@ -241,7 +241,7 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
         _REPORT.write(repository, report)
 
 
-def describe(repository: Repository, now_ms: int) -> str | None:
+def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
     disk_space = repository.store.disk_space

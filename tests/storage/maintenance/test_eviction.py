@@ -57,12 +57,12 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     GarbageCollector(node, clock).run()
     assert good <= held(node)
     assert not outdated & held(node)
-    status = eviction.describe(node, clock.now) or ""
+    status = eviction.describe_evictions(node, clock.now) or ""
     assert f"{6 * rounds} old versions" in status
     assert ("last good version of 6 files" in status) == is_full
-    assert eviction.describe(node, clock.now + 8 * DAY_MS) is None
+    assert eviction.describe_evictions(node, clock.now + 8 * DAY_MS) is None
     node.store.disk_space = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
-    assert "too full" not in (eviction.describe(node, clock.now) or "")
+    assert "too full" not in (eviction.describe_evictions(node, clock.now) or "")
 
 
 def test_no_version_is_evicted_within_an_hour_of_its_replacement(
@@ -78,10 +78,10 @@ def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     assert first <= held(node)
     clock.now += 2 * MINUTE_MS
     collector.run(dry_run=True)
-    assert "evicted" not in (eviction.describe(node, clock.now) or "")
+    assert "evicted" not in (eviction.describe_evictions(node, clock.now) or "")
     collector.run()
     assert not first & held(node)
-    assert "1 old version " in (eviction.describe(node, clock.now) or "")
+    assert "1 old version " in (eviction.describe_evictions(node, clock.now) or "")
 
 
 def test_one_large_file_that_is_rewritten_often_does_not_block_uploads(
@@ -126,7 +126,7 @@ def test_an_administrator_can_remove_protected_versions(
     GarbageCollector(node, clock).run()
     GarbageCollector(node, clock).run(deleted=True)
     assert not good & held(node)
-    assert eviction.describe(node, clock.now) is None
+    assert eviction.describe_evictions(node, clock.now) is None
 
 
 def test_keeping_no_versions_frees_the_space_of_protected_ones(
