@@ -249,7 +249,7 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of "
-            f"{_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
+            f"{_format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
             "files were damaged, restore them first: aeorsync history FOLDER. If they are "
             "rewritten on purpose, as backups are, discard their old versions: aeorsync "
             'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
@@ -258,12 +258,12 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()
         sentences.append(
-            f"To free space, this node evicted {_count(report.evicted, 'old version')} "
+            f"To free space, this node evicted {_format_count(report.evicted, 'old version')} "
             f"({format_size(report.evicted_bytes)}), most recently on {day}. Only a node that "
             "still has an evicted version can restore it."
         )
     return " ".join(sentences) or None
 
 
-def _count(number: int, noun: str) -> str:
+def _format_count(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
