@@ -55,7 +55,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.maintenance.future_versions import is_ahead, rewrite_future_versions
+from aeorsync.storage.maintenance.future_versions import may_have_future_versions, rewrite_future_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CYCLES
 from aeorsync.wire.peers import (
@@ -515,7 +515,7 @@ async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bo
 
     Nothing is done if a person forced the link, since the clocks may then disagree.
     """
-    if is_forced or not await blocking.run(is_ahead, repository, wall):
+    if is_forced or not await blocking.run(may_have_future_versions, repository, wall):
         return
     for node, pause_s in ((repository.head.node, 0.0), (None, OTHERS_S)):
         await asyncio.sleep(pause_s)

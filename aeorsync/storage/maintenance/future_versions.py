@@ -26,7 +26,7 @@ from aeorsync.storage.tree.views import View
 _BATCH: Final = 500
 
 
-def is_ahead(repository: Repository, wall: WallClock) -> bool:
+def may_have_future_versions(repository: Repository, wall: WallClock) -> bool:
     """Whether versions with future stamps may exist. Blocking."""
     now_ms = wall.now_ms()
     if now_ms < hlc.EARLIEST_MS:

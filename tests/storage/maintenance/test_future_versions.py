@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hlc import EARLIEST_MS
-from aeorsync.storage.maintenance.future_versions import is_ahead
+from aeorsync.storage.maintenance.future_versions import may_have_future_versions
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
 
@@ -18,4 +18,4 @@ def test_versions_count_as_future_only_if_the_clock_is_plausible(
     repository = memory_repository(7, clock)
     put(repository, "/x", b"x")
     clock.now -= days_behind * DAY_MS
-    assert is_ahead(repository, clock) == expected
+    assert may_have_future_versions(repository, clock) == expected
