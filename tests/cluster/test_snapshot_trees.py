@@ -15,7 +15,7 @@ from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.core.versions import Entry, decode_entry, encode_entry
 from aeorsync.storage.changes.operations import FileState, delete, put_file
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, kept_roots
@@ -167,7 +167,7 @@ def test_damaged_snapshot_tree_is_fetched_again(
     ours: Repository, peer: FakePeer, root: bytes, *, is_gone: bool, is_root: bool
 ) -> None:
     assert completes(ours, peer)
-    shared, whole = (Marking(ours.store, 1, lambda: None) for _ in range(2))
+    shared, whole = (GarbageMarker(ours.store, 1, lambda: None) for _ in range(2))
     shared.add_head_tree(ours.head.root)
     whole.add_head_tree(root)
     lost = root if is_root else min(whole.nodes - shared.nodes - {root})

@@ -7,7 +7,7 @@ from aeorsync.core.chunks import manifest
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Version
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
@@ -56,7 +56,7 @@ def held(node: Repository) -> set[bytes]:
 
 def tree_nodes(node: Repository, root: bytes) -> set[bytes]:
     """The names of the nodes of a tree."""
-    marking = Marking(node.store, 1, lambda: None)
+    marking = GarbageMarker(node.store, 1, lambda: None)
     marking.add_head_tree(root)
     return marking.nodes
 

@@ -51,7 +51,7 @@ from aeorsync.storage.maintenance.eviction import (
     record_cutoffs,
     record_eviction,
 )
-from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -217,14 +217,14 @@ class _CollectionRun:
     progress: Progress
     check: Callable[[], None]
     give_up: Callable[[int], None]
-    _marking: Marking = field(init=False)
+    _marking: GarbageMarker = field(init=False)
     _marked: Head | None = field(init=False, default=None)
     _absent: dict[bytes, str] = field(init=False, default_factory=dict)
     _began: int = field(init=False, default=0)
     _held_back: str | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
-        self._marking = Marking(
+        self._marking = GarbageMarker(
             self._store,
             randomness.bits(64),
             self._check_stop,

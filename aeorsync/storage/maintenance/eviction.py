@@ -30,7 +30,7 @@ from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.runtime import randomness
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.chunk_access import file_chunk_ids
-from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.maintenance.thinning import BATCH, ReplacedVersion, replaced_by_path
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -116,7 +116,7 @@ def plan_eviction(
     if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
-    marks = Marking(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
+    marks = GarbageMarker(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
     with repository.view() as view:
         marks.add_head_tree(view.head.root)
         for root, name in kept_roots(repository).items():
@@ -165,7 +165,7 @@ def _mark_and_measure_versions(
     repository: Repository,
     view: View,
     keys: Sequence[bytes],
-    marks: Marking,
+    marks: GarbageMarker,
     check: Callable[[], None],
 ) -> list[_StoredVersion]:
     """Mark the chunks of replaced versions, and return the versions that had unmarked chunks."""
@@ -195,7 +195,7 @@ def _cutoff(versions: Sequence[_StoredVersion], budget: int) -> int:
     return 0
 
 
-def _unused_bytes(repository: Repository, marks: Marking, check: Callable[[], None]) -> int:
+def _unused_bytes(repository: Repository, marks: GarbageMarker, check: Callable[[], None]) -> int:
     """Return the stored size of unreferenced chunks. ``marks`` covers all but the trash."""
     repository.store.flush()
     with repository.view() as view:

@@ -34,7 +34,7 @@ _unpack_4_words = struct.Struct(">4Q").unpack
 _unpack_16_words = struct.Struct(">16Q").unpack
 
 
-class Marking:
+class GarbageMarker:
     """The nodes and chunks marked so far. Not thread-safe."""
 
     def __init__(  # noqa: PLR0913
