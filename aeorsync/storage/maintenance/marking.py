@@ -197,7 +197,7 @@ class BloomFilter:
         determines which ids are false positives. With ``is_precise``, the filter uses four times the
         memory and has a false positive rate of one in 30 billion.
         """
-        self._words = _more_words if is_precise else _unpack_4_words
+        self._words = _extended_hash_words if is_precise else _unpack_4_words
         # With an odd size, the salt changes every remainder.
         self._size = max(_MIN_BITS, expected * _BITS_PER_ID) * (4 if is_precise else 1) | 1
         self._bits = bytearray(self._size // 8 + 1)
@@ -220,5 +220,5 @@ class BloomFilter:
         return True
 
 
-def _more_words(name: bytes) -> tuple[int, ...]:
+def _extended_hash_words(name: bytes) -> tuple[int, ...]:
     return _unpack_16_words(blake3(name).digest(128))
