@@ -104,7 +104,7 @@ class GarbageMarker:
             if name == EMPTY_ROOT or name in self.nodes:
                 continue
             try:
-                node = stored_node(self._store, name)
+                node = read_stored_node(self._store, name)
             except CorruptError as error:
                 if snapshot_name is None:
                     raise
@@ -176,7 +176,7 @@ class GarbageMarker:
                     waiting.append((depth - 1, below))
 
 
-def stored_node(store: Store, name: bytes) -> Node:
+def read_stored_node(store: Store, name: bytes) -> Node:
     """Read a tree node, bypassing all caches. Raises `CorruptError` if missing or damaged."""
     return decode_node(checked(name, store.node(name)))
 

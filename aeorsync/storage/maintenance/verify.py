@@ -44,7 +44,7 @@ from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
-from aeorsync.storage.maintenance.marking import stored_node
+from aeorsync.storage.maintenance.marking import read_stored_node
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import KeptTree, kept_trees
 from aeorsync.storage.store.base import BEFORE_ALL, Store
@@ -240,7 +240,7 @@ class _VerificationRun:
         self.found.nodes += 1
         self._progress("trees", self.found.nodes, 0)
         try:
-            return stored_node(self._store, name), None
+            return read_stored_node(self._store, name), None
         except CorruptError as error:
             return None, error.message
 
