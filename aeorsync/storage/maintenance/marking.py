@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
 
-ALL: Final = FullPlacement()
+FULL_PLACEMENT: Final = FullPlacement()
 _BITS_PER_ID = 16
 _MIN_BITS = 1 << 16
 _unpack_4_words = struct.Struct(">4Q").unpack
@@ -46,7 +46,7 @@ class GarbageMarker:
         deleted_since: int = 0,
         replaced_since: int = 0,
         protected: Container[bytes] = (),
-        placement: ContentPlacement = ALL,
+        placement: ContentPlacement = FULL_PLACEMENT,
         released: ReleasedFiles = NOTHING,
         is_precise: bool = False,
     ) -> None:
