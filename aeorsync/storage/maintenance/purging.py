@@ -2,7 +2,7 @@
 
     forget    remove the path's history, and the content of deletions that arrived later
     rewrite   rewrite the snapshots and forks that contain the path. The originating node does
-              this; another node does it only if it has not happened after `HELP_MS`
+              this; another node does it only if it has not happened after `TAKEOVER_DELAY_MS`
     collect   collect all garbage immediately, and erase it from every file
     report    record that this node is done (`storage.records.purges`)
 
@@ -43,7 +43,7 @@ from aeorsync.storage.tree.snapshot_records import (
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
 
-HELP_MS: Final = 60_000
+TAKEOVER_DELAY_MS: Final = 60_000
 """How long other nodes wait for the originating node to rewrite the snapshots."""
 _BATCH: Final = 1000
 _DELETIONS: Final = "some deletions have not reached the node yet"
@@ -187,7 +187,7 @@ class PurgeWorker:
 
     def _remove_remnants(self, purge: Purge, found: _Remnants) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
-        rewrites = purge.written.node == self._node or age_ms >= HELP_MS
+        rewrites = purge.written.node == self._node or age_ms >= TAKEOVER_DELAY_MS
         # Report first, so that this node is not done until it has collected garbage again.
         self._report_status(purge, _REWRITING if found.records else _FORGETTING)
         for at in range(0, len(found.past), _BATCH):

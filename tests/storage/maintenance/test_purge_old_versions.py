@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Vector, decode_entry
-from aeorsync.storage.maintenance.purging import HELP_MS
+from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record
 from aeorsync.storage.repository import Repository
@@ -62,7 +62,7 @@ def test_old_versions_leave_history_trash_and_snapshots_of_all_nodes(here, clock
     assert (found.files, found.contents, found.snapshots) == (2, 2, ["monday"])
     purge_old_versions(here)
     share(there, here)
-    clock.now += HELP_MS
+    clock.now += TAKEOVER_DELAY_MS
     assert carry_out(here, clock)
     assert carry_out(there, clock)
     share(there, here)

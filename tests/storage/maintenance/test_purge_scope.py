@@ -10,7 +10,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
 from aeorsync.storage.changes.purge import related_entries_in_view
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
+from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
@@ -52,7 +52,7 @@ def purge_at_the_hub(edge: Repository, clock: FakeClock) -> Repository:
     pull_filtered(hub, edge)
     purge(hub, "/d")
     pull_filtered(edge, hub)
-    clock.now += HELP_MS
+    clock.now += TAKEOVER_DELAY_MS
     return hub
 
 

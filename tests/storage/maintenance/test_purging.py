@@ -18,7 +18,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_purged_version
 from aeorsync.storage.commit.replaced_versions import past_versions, replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
+from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record, read_purges
 from aeorsync.storage.repository import Repository
@@ -241,7 +241,7 @@ def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
     assert not carry_out(here, clock)
     assert left(here) == [{1: "the snapshots are being rewritten"}]
     if is_gone:
-        clock.now += HELP_MS
+        clock.now += TAKEOVER_DELAY_MS
     else:
         assert carry_out(there, clock)
         assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(there))
@@ -288,7 +288,7 @@ def test_after_a_concurrent_deletion_only_an_unseen_edit_is_restorable(
     before = entry_at(third, PATH)
     assert not carry_out(third, clock)
     assert entry_at(third, PATH) == before
-    clock.now += HELP_MS
+    clock.now += TAKEOVER_DELAY_MS
     for node in (there, here):
         assert carry_out(node, clock)
         assert past_of(node, PATH) == ["deleted"] * is_edited
