@@ -47,7 +47,7 @@ TAKEOVER_DELAY_MS: Final = 60_000
 """How long other nodes wait for the originating node to rewrite the snapshots."""
 _BATCH: Final = 1000
 _DELETIONS: Final = "some deletions have not reached the node yet"
-_FORGETTING: Final = "the version history is being removed"
+_REMOVING_HISTORY: Final = "the version history is being removed"
 _REWRITING: Final = "the snapshots are being rewritten"
 _COLLECTING: Final = "the content is being removed"
 
@@ -189,7 +189,7 @@ class PurgeWorker:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= TAKEOVER_DELAY_MS
         # Report first, so that this node is not done until it has collected garbage again.
-        self._report_status(purge, _REWRITING if found.records else _FORGETTING)
+        self._report_status(purge, _REWRITING if found.records else _REMOVING_HISTORY)
         for at in range(0, len(found.past), _BATCH):
             self._repository.forget(found.past[at : at + _BATCH]).result()
         for at in range(0, len(found.deleted), _BATCH):
