@@ -46,7 +46,7 @@ from aeorsync.wire.purges import BYTES_DEFERRED
 TAKEOVER_DELAY_MS: Final = 60_000
 """How long other nodes wait for the originating node to rewrite the snapshots."""
 _BATCH: Final = 1000
-_DELETIONS: Final = "some deletions have not reached the node yet"
+_AWAITING_DELETIONS: Final = "some deletions have not reached the node yet"
 _REMOVING_HISTORY: Final = "the version history is being removed"
 _REWRITING: Final = "the snapshots are being rewritten"
 _COLLECTING: Final = "the content is being removed"
@@ -147,13 +147,13 @@ class PurgeWorker:
                 ) or scope.is_filtered_out(key):
                     continue
                 if scope.is_untouched(key, entry):
-                    awaited = awaited if has_deletions else _DELETIONS
+                    awaited = awaited if has_deletions else _AWAITING_DELETIONS
                 elif key.startswith(HISTORY_PREFIXES):
                     past.append((key, entry))
                 elif find_late_deletions(entry):
                     deleted.append(key)
                 elif not (has_deletions or any(one.is_purge for one in entry.versions)):
-                    awaited = _DELETIONS
+                    awaited = _AWAITING_DELETIONS
             stale, awaited_trees = self._find_stale_records(
                 scope, records, has_deletions=has_deletions
             )
@@ -179,7 +179,7 @@ class PurgeWorker:
             elif has(scope.applies_to):
                 stale.append(record)
             elif not has_deletions and has(lambda key, _: not scope.is_filtered_out(key)):
-                awaited = _DELETIONS
+                awaited = _AWAITING_DELETIONS
         return stale, awaited
 
     def _scope(self, purge: Purge, view: View) -> PurgeScope:
