@@ -12,7 +12,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
 from aeorsync.storage.maintenance.eviction import read_cutoffs
-from aeorsync.storage.maintenance.released import mark_of
+from aeorsync.storage.maintenance.released import file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
@@ -33,7 +33,7 @@ class SurplusFile(NamedTuple):
     @property
     def mark(self) -> bytes:
         """The fingerprint of this content and path in a release."""
-        return mark_of(self.key, self.content.hash)
+        return file_digest(self.key, self.content.hash)
 
 
 class SurveyResult(NamedTuple):

@@ -19,7 +19,7 @@ MAX_RELEASED: Final = 500_000
 _BYTES: Final = 16
 
 
-def mark_of(key: bytes, file_hash: bytes) -> bytes:
+def file_digest(key: bytes, file_hash: bytes) -> bytes:
     """Return an identifier for the pair of a tree key and a content hash."""
     return content_hash(file_hash + key)[:_BYTES]
 
@@ -34,7 +34,7 @@ class ReleasedFiles:
         is_fresh: Callable[[], bool] = lambda: True,
         permit: bytes = b"",
     ) -> None:
-        """Start with the candidate files; see `mark_of`.
+        """Start with the candidate files; see `file_digest`.
 
         ``placement`` is the `ContentPlacement.digest` from when their holders were determined.
         ``is_fresh`` returns whether the holders' confirmations are still valid.
@@ -50,7 +50,7 @@ class ReleasedFiles:
 
     def has(self, key: bytes, file_hash: bytes) -> bool:
         """Whether the content with a hash was released at the path with a tree key."""
-        return mark_of(key, file_hash) in self._marks
+        return file_digest(key, file_hash) in self._marks
 
     def restrict_to(self, marks: Iterable[bytes]) -> None:
         """Restrict the release to ``marks``. Call this before anything is dropped."""

@@ -15,7 +15,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import ReleasedFiles, mark_of
+from aeorsync.storage.maintenance.released import ReleasedFiles, file_digest
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.deltas import apply_deltas
@@ -177,7 +177,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     assert call("PUT", "/files/away/film", content=b"film" * 5000).is_success
     key = to_key(parse("/away/film"))
     with repository.view() as view:
-        marks = [mark_of(key, one.content.hash) for one in view.entry(key).versions]
+        marks = [file_digest(key, one.content.hash) for one in view.entry(key).versions]
     GarbageCollector(repository, FakeClock()).run(
         released=ReleasedFiles(marks, repository.placement.digest)
     )

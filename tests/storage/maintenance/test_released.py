@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import ReleasedFiles, mark_of
+from aeorsync.storage.maintenance.released import ReleasedFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PERMIT
 from tests.storage.shortcuts import held, sides
@@ -23,7 +23,7 @@ def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
 
 
 def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> ReleasedFiles:
-    marks = [mark_of(to_key(path), one.content.hash) for one in sides(node, path)]
+    marks = [file_digest(to_key(path), one.content.hash) for one in sides(node, path)]
     return ReleasedFiles(marks, node.placement.digest, permit=permit)
 
 
