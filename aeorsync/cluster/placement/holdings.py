@@ -45,7 +45,7 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, ReleasedFiles
+from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, DroppableFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
@@ -96,7 +96,7 @@ class Holdings:
 
     # Releasing local files
 
-    async def release(self) -> ReleasedFiles:
+    async def release(self) -> DroppableFiles:
         """Return the files that this node may drop."""
         self.has_surplus = False
         if not await blocking.run(self._may_release):
@@ -125,7 +125,7 @@ class Holdings:
                     break
         return spare[:MAX_RELEASED]
 
-    def _begin(self, spare: Sequence[SurplusFile], digest: str) -> ReleasedFiles:
+    def _begin(self, spare: Sequence[SurplusFile], digest: str) -> DroppableFiles:
         """Begin a release of those files that this node has not promised to keep."""
         parts = {one: partition_of(from_key(one.key)) for one in spare}
         with self._lock:
@@ -134,7 +134,7 @@ class Holdings:
             marks = (one.mark for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
             PERMIT.write(self.repository, permit)  # which ends any other release
-            self._released = ReleasedFiles(marks, digest, self._make_freshness_check(), permit)
+            self._released = DroppableFiles(marks, digest, self._make_freshness_check(), permit)
             return self._released
 
     def _make_freshness_check(self) -> Callable[[], bool]:

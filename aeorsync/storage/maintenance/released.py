@@ -24,7 +24,7 @@ def file_digest(key: bytes, file_hash: bytes) -> bytes:
     return content_hash(file_hash + key)[:_BYTES]
 
 
-class ReleasedFiles:
+class DroppableFiles:
     """The files that one garbage collection may drop. Thread-safe."""
 
     def __init__(
@@ -61,5 +61,5 @@ class ReleasedFiles:
         return not self._marks or (placement == self._placement and self._is_fresh())
 
 
-NOTHING: Final = ReleasedFiles()
+NOTHING: Final = DroppableFiles()
 """The empty release, shared by all collections that release no files."""

@@ -15,7 +15,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import ReleasedFiles, file_digest
+from aeorsync.storage.maintenance.released import DroppableFiles, file_digest
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.deltas import apply_deltas
@@ -179,7 +179,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     with repository.view() as view:
         marks = [file_digest(key, one.content.hash) for one in view.entry(key).versions]
     GarbageCollector(repository, FakeClock()).run(
-        released=ReleasedFiles(marks, repository.placement.digest)
+        released=DroppableFiles(marks, repository.placement.digest)
     )
     refused = call("GET", "/files/away/film")
     assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")

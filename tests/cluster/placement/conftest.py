@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
-from aeorsync.storage.maintenance.released import ReleasedFiles
+from aeorsync.storage.maintenance.released import DroppableFiles
 from aeorsync.storage.store.base import PERMIT
 from aeorsync.wire.holding import HeldFile
 from tests.support.loops import call_test
@@ -56,7 +56,7 @@ class Story:
         reply = await node.holdings.confirm([HeldFile(self.path, self.content.hash.hex())])
         return reply.held == [0]
 
-    def has(self, released: ReleasedFiles) -> bool:
+    def has(self, released: DroppableFiles) -> bool:
         """Return whether a release by the writer is valid and includes the file."""
         is_valid = released.is_valid_for(self.writer.placement.digest)
         is_permitted = PERMIT.read(self.writer.disk) == released.permit

@@ -16,7 +16,7 @@ from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import ReleasedFiles
+from aeorsync.storage.maintenance.released import DroppableFiles
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.placement import Share
 from aeorsync.storage.repository import Repository
@@ -63,11 +63,11 @@ class Process:
         }
         self.holdings = Holdings(repository, lambda: links, SystemClock())
 
-    def release(self) -> ReleasedFiles:
+    def release(self) -> DroppableFiles:
         """Ask other nodes which local files may be dropped."""
         return asyncio.run(self.holdings.release())
 
-    def drop(self, released: ReleasedFiles) -> int:
+    def drop(self, released: DroppableFiles) -> int:
         """Collect garbage and return the number of deleted chunks."""
         return GarbageCollector(self.repository, SystemClock()).run(released=released).chunks
 

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import ReleasedFiles, file_digest
+from aeorsync.storage.maintenance.released import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PERMIT
 from tests.storage.shortcuts import held, sides
@@ -22,9 +22,9 @@ def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
     put(node, AWAY, b"film" * 5000)
 
 
-def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> ReleasedFiles:
+def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> DroppableFiles:
     marks = [file_digest(to_key(path), one.content.hash) for one in sides(node, path)]
-    return ReleasedFiles(marks, node.placement.digest, permit=permit)
+    return DroppableFiles(marks, node.placement.digest, permit=permit)
 
 
 def test_unconfirmed_content_is_kept(node: Repository, clock: FakeClock) -> None:
