@@ -55,7 +55,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.maintenance.released import NOTHING, DroppableFiles
+from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
@@ -101,7 +101,7 @@ class NoHoldings:
     has_surplus = False
 
     async def release(self) -> DroppableFiles:
-        return NOTHING
+        return NO_DROPPABLE_FILES
 
     def complete_trees(self, trees: Sequence[str]) -> list[int]:
         del trees

@@ -45,7 +45,7 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, DroppableFiles
+from aeorsync.storage.maintenance.released import MAX_RELEASED, NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
@@ -79,7 +79,7 @@ class Holdings:
         self._placement = repository.placement
         self._wall = wall
         self._lock = threading.Lock()
-        self._released = NOTHING
+        self._released = NO_DROPPABLE_FILES
         self._promised: dict[int, float] = {}
         self.has_surplus = False  # whether this node may have surplus files
         # Deleted files and old versions that a node should store but could not obtain, according
@@ -100,7 +100,7 @@ class Holdings:
         """Return the files that this node may drop."""
         self.has_surplus = False
         if not await blocking.run(self._may_release):
-            return NOTHING
+            return NO_DROPPABLE_FILES
         digest = await blocking.run(lambda: self._placement.digest)
         spare = await blocking.run(self._spare)
         released = await blocking.run(self._begin, spare, digest)

@@ -52,7 +52,7 @@ from aeorsync.storage.maintenance.eviction import (
     record_eviction,
 )
 from aeorsync.storage.maintenance.marking import GarbageMarker
-from aeorsync.storage.maintenance.released import NOTHING, DroppableFiles
+from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (
@@ -134,7 +134,7 @@ class GarbageCollector:
         at_once: bool = False,
         progress: Progress = ignore_progress,
         check: Callable[[], None] = lambda: None,
-        released: DroppableFiles = NOTHING,
+        released: DroppableFiles = NO_DROPPABLE_FILES,
         backup_days: int = BACKUP_DAYS,
     ) -> CollectionResult:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.

@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
-from aeorsync.storage.maintenance.released import NOTHING, DroppableFiles
+from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
@@ -47,7 +47,7 @@ class GarbageMarker:
         replaced_since: int = 0,
         protected: Container[bytes] = (),
         placement: ContentPlacement = FULL_PLACEMENT,
-        released: DroppableFiles = NOTHING,
+        released: DroppableFiles = NO_DROPPABLE_FILES,
         is_precise: bool = False,
     ) -> None:
         """Start with nothing marked.

@@ -61,5 +61,5 @@ class DroppableFiles:
         return not self._marks or (placement == self._placement and self._is_fresh())
 
 
-NOTHING: Final = DroppableFiles()
+NO_DROPPABLE_FILES: Final = DroppableFiles()
 """The empty release, shared by all collections that release no files."""
