@@ -45,7 +45,7 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.released import MAX_RELEASED, NO_DROPPABLE_FILES, DroppableFiles
+from aeorsync.storage.maintenance.released import MAX_DROPPED_FILES, NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
@@ -121,9 +121,9 @@ class Holdings:
         with closing(survey(self.repository)) as steps:
             for found in steps:
                 spare += found.spare
-                if len(spare) >= MAX_RELEASED:
+                if len(spare) >= MAX_DROPPED_FILES:
                     break
-        return spare[:MAX_RELEASED]
+        return spare[:MAX_DROPPED_FILES]
 
     def _begin(self, spare: Sequence[SurplusFile], digest: str) -> DroppableFiles:
         """Begin a release of those files that this node has not promised to keep."""

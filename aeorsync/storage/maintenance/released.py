@@ -14,7 +14,7 @@ from typing import Final
 
 from aeorsync.core.hashing import content_hash
 
-MAX_RELEASED: Final = 500_000
+MAX_DROPPED_FILES: Final = 500_000
 """Maximum number of files dropped per garbage collection. The rest wait for the next."""
 _BYTES: Final = 16
 
