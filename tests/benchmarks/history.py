@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
@@ -108,7 +108,7 @@ def seed(store: EmbeddedStore, repository: Repository, case: Case, clock: Past) 
         for commit in waiting:
             commit.result()
         if case.thins:
-            thin(repository)
+            remove_surplus_versions(repository)
 
 
 class Costs:
@@ -171,7 +171,7 @@ class Costs:
         self.note("past versions", kept, "")
         if case.thins or case.pause_ms >= DAY_MS:  # else it would change the case
             used = time.process_time()
-            thin(repository)
+            remove_surplus_versions(repository)
             self.note("thinning once, processor", time.process_time() - used, "s")
         repository.close()
 

@@ -55,7 +55,10 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.maintenance.future_versions import may_have_future_versions, rewrite_future_versions
+from aeorsync.storage.maintenance.future_versions import (
+    may_have_future_versions,
+    rewrite_future_versions,
+)
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CYCLES
 from aeorsync.wire.peers import (

@@ -12,7 +12,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.purging import PurgeWorker
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 
 THINNING_S: Final = 600.0
@@ -36,7 +36,7 @@ async def thin_regularly(repository: Repository) -> None:
         await asyncio.sleep(pause_s)
         began = loop.time()
         try:
-            removed = await blocking.run(thin, repository)
+            removed = await blocking.run(remove_surplus_versions, repository)
         except AeorError as error:
             _log.warning("versions not thinned out", reason=error.message)
         else:

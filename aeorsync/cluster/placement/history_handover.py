@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import DeniedError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import STREAM_TIMEOUT_S
 from aeorsync.runtime import blocking
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HeldFile, HoldingRequest
 from aeorsync.wire.limits import MIB
@@ -58,7 +58,9 @@ class HistoryHandover:
         retry.
         """
         self.forget()
-        await blocking.run(thin, self._repository)  # the others may have done so already
+        await blocking.run(
+            remove_surplus_versions, self._repository
+        )  # the others may have done so already
         steps, left = past_files(self._repository), set[bytes]()
         try:
             while (files := await blocking.run(next, steps, None)) is not None:

@@ -181,7 +181,9 @@ class GarbageCollector:
             )
             if dry_run:
                 return run.dry_run_report()
-            kept = RetentionCutoffs(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
+            kept = RetentionCutoffs(
+                min(since, now_ms), min(max(since, plan.replaced_since), now_ms)
+            )
             record_cutoffs(self._repository, kept)
             disk_space.is_pressed = False
             try:

@@ -127,14 +127,18 @@ def plan_eviction(
     if lacking > 0:
         swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
         lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
-    since = _cutoff(versions, min(total // VERSION_SPACE_DIVISOR, sum(one.size for one in versions) - lacking))
+    since = _cutoff(
+        versions, min(total // VERSION_SPACE_DIVISOR, sum(one.size for one in versions) - lacking)
+    )
     since = min(since, now_ms - HOUR_MS)
     evicted = [one for one in versions if one.replaced_ms < since]
     is_short = sum(one.size for one in evicted) < lacking
     return EvictionPlan(since, frozenset(protected), evicted, last_good if is_short else ())
 
 
-def _split_protected_versions(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[bytes]]:
+def _split_protected_versions(
+    view: View, check: Callable[[], None]
+) -> tuple[list[bytes], list[bytes]]:
     """Return the keys of the protected versions, and of the other versions (newest first)."""
     sizes: dict[bytes, int] = {}
     times: dict[bytes, int] = {}

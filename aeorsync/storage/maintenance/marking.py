@@ -194,8 +194,8 @@ class BloomFilter:
         """Create an empty filter.
 
         Adding more ids than ``expected`` raises the false positive rate. ``salt`` (0 to 2**64 - 1)
-        determines which ids are false positives. With ``is_precise``, the filter uses four times the
-        memory and has a false positive rate of one in 30 billion.
+        determines which ids are false positives. With ``is_precise``, the filter uses four times
+        the memory and has a false positive rate of one in 30 billion.
         """
         self._words = _extended_hash_words if is_precise else _unpack_4_words
         # With an odd size, the salt changes every remainder.

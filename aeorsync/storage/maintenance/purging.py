@@ -86,7 +86,9 @@ class PurgeWorker:
         self._clear_search_index = clear_search_index
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
-        self._open = FollowedRecords(repository, PURGES, self._read_unfinished_purges, nothing, also=(MEMBERS,))
+        self._open = FollowedRecords(
+            repository, PURGES, self._read_unfinished_purges, nothing, also=(MEMBERS,)
+        )
         # Pairs of a purge and the trees of a snapshot or fork that contain none of its data.
         self._clean: set[tuple[str, tuple[bytes, bytes]]] = set()
         # Trees that were incomplete on this node.

@@ -55,7 +55,7 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]
             yield path_key, [ReplacedVersion(*row, is_restored) for row, is_restored in pairs]
 
 
-def thin(repository: Repository) -> int:
+def remove_surplus_versions(repository: Repository) -> int:
     """Remove the surplus replaced versions of all paths and return their number. Blocking."""
     removed = 0
     repository.policies.renew()

@@ -257,7 +257,9 @@ class _VerificationRun:
 
     # Entries and files
 
-    def _check_entry(self, key: bytes, data: bytes, where: str, *, is_tombstone: bool = False) -> None:
+    def _check_entry(
+        self, key: bytes, data: bytes, where: str, *, is_tombstone: bool = False
+    ) -> None:
         path = format_tree_key(key)
         self.found.entries += 1
         try:
@@ -398,7 +400,9 @@ class _VerificationRun:
             recovered |= found
             # A recovered manifest piece may list further chunks to recover.
             wanted = self._chunks_of_failed_files()
-        self._failed = [f for f in self._failed if self._find_content_problem(f.content) is not None]
+        self._failed = [
+            f for f in self._failed if self._find_content_problem(f.content) is not None
+        ]
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
         # Chunks that the index lost earlier are fetched from peers, like newly found damage.

@@ -19,7 +19,7 @@ from aeorsync.storage.commit.replaced_versions import (
     replaced_version_key,
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.policies import POLICIES
 from aeorsync.storage.repository import Repository
@@ -170,7 +170,7 @@ def test_overwriting_renews_a_history_entry_received_from_a_peer(node, other, cl
         assert view.entry(place) == theirs.entry(place)
         assert len(view.entry(place).versions) == 1
     clock.now += 2 * DAY_MS
-    thin(other)
+    remove_surplus_versions(other)
     assert past(other) == {b"one": "replaced"}
 
 
@@ -178,9 +178,9 @@ def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, cl
     save(node, clock, b"old", b"new")
     clock.now += GRACE_MS + DAY_MS
     GarbageCollector(node, clock).run()
-    assert (thin(node), past(node)) == (0, {b"old": "replaced"})
+    assert (remove_surplus_versions(node), past(node)) == (0, {b"old": "replaced"})
     node.policies.change("/", {"keep_versions": 24 * 3600}).result()
-    assert (thin(node), past(node)) == (1, {})
+    assert (remove_surplus_versions(node), past(node)) == (1, {})
     GarbageCollector(node, clock).run()
     assert node.missing([chunk_id(b"old")])
 
@@ -194,9 +194,13 @@ def test_versions_stay_while_the_policy_that_keeps_them_is_lost(clock, tmp_path)
     clock.now += 40 * DAY_MS
     with closing(open_repository(tmp_path, wall=clock)) as node:
         clock.now += 40 * DAY_MS
-        assert (thin(node), past(node), past(node, "/books/f")) == (1, {}, {b"old": "replaced"})
+        assert (remove_surplus_versions(node), past(node), past(node, "/books/f")) == (
+            1,
+            {},
+            {b"old": "replaced"},
+        )
         node.receive(lost)
-        assert thin(node) == 0
+        assert remove_surplus_versions(node) == 0
         assert node.policies.at("/books").keep_versions == 365 * 24 * 3600
 
 
@@ -207,14 +211,17 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
     save(node, clock, b"second", mtime=5)
     do(node, delete, "/f")
     save(node, clock, b"third", stands=2 * HOUR_MS)
-    assert (thin(node), past(node)) == (0, {b"first": "replaced", b"second": "deleted"})
+    assert (remove_surplus_versions(node), past(node)) == (
+        0,
+        {b"first": "replaced", b"second": "deleted"},
+    )
 
 
 def test_thinned_version_is_not_pulled_back_from_a_peer(node, other, clock) -> None:
     save(node, clock, b"one", b"two", b"three", stands=2 * MIN_LIFETIME_MS)
     exchange(node, other)
     clock.now += 2 * HOUR_MS
-    assert (thin(node), past(node)) == (1, {b"two": "replaced"})
+    assert (remove_surplus_versions(node), past(node)) == (1, {b"two": "replaced"})
     with other.view() as view:
         assert make_plan(node, [pack(list(view.tombstones(system=True)))]).new_entries == []
 

@@ -11,7 +11,7 @@ from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import restore_moment
 from aeorsync.storage.snapshots.restore import restore_version
@@ -137,7 +137,7 @@ def test_keeping_no_versions_frees_the_space_of_protected_ones(
     clock.now += GRACE_MS
     fill_disk(node)
     keep_no_versions(node)
-    thin(node)
+    remove_surplus_versions(node)
     GarbageCollector(node, clock).run()
     assert not yesterday & held(node)
 
@@ -155,7 +155,7 @@ def test_a_version_that_a_restore_replaced_is_not_thinned_out(
         alone(node, restore_version, parse("/f"), old)
     for wait_ms, is_kept in ((2 * HOUR_MS, True), (9 * DAY_MS, True), (30 * DAY_MS, False)):
         clock.now += wait_ms
-        thin(node)
+        remove_surplus_versions(node)
         with node.view() as view:
             kept = {one.version.content.only_chunk for one in past_versions(view, parse("/f"))}
         assert (chunk_id(b"unsynced edit") in kept) == is_kept

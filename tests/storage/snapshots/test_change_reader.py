@@ -11,7 +11,7 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from tests.storage.snapshots.test_moment import go_back
@@ -30,7 +30,7 @@ def change_something(nodes, clock, chance: random.Random) -> None:
             case 3:
                 go_back(node, clock.now - 1_000_000)
             case 4:
-                thin(node)
+                remove_surplus_versions(node)
             case _:
                 put(node, path, b"%d" % chance.randrange(4), mtime=chance.randrange(10**18))
     exchange(*nodes)

@@ -12,7 +12,7 @@ from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.storage.changes import moves
 from aeorsync.storage.changes.operations import FileState, delete, put_file, rename
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import directory_timeline, path_changes
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
@@ -251,7 +251,7 @@ def test_damage_keeps_its_time_when_its_versions_were_thinned_out(node, clock, a
         clock.now += HOUR_MS
         ada.write(NAMES, text)
     clock.now += 9 * DAY_MS
-    assert thin(node) == 12
+    assert remove_surplus_versions(node) == 12
     assert [(one.start_ms - attacked) // 1000 for one in groups(node)[:3]] == [7200, 3600, 0]
 
 

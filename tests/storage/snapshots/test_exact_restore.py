@@ -20,7 +20,7 @@ from aeorsync.storage.changes import operations, resolve
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.moment import differences, restore_moment
@@ -232,7 +232,7 @@ def test_restore_to_any_recorded_time_gives_the_recorded_tree(seed: int) -> None
         for _ in range(STEPS):
             world.step()
         for node in world.nodes:
-            thin(node)
+            remove_surplus_versions(node)
             for when_ms, tree in world.trees.items():
                 assert world.previewed(node, when_ms) == tree, f"{when_ms}\n" + "\n".join(
                     world.log

@@ -10,7 +10,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
@@ -155,7 +155,7 @@ def test_recreated_path_restores_correctly_after_thinning(node, clock) -> None:
         put(node, "/f", text)
     for _ in range(3):
         clock.now += 3 * HOUR_MS
-        thin(node)
+        remove_surplus_versions(node)
         go_back(node, then)
         assert files(node) == {"/f": b"first"}
         go_back(node, gone)
@@ -169,7 +169,7 @@ def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(node, 
     clock.now += 31 * DAY_MS
     put(node, "/f.tmp", b"third")
     do(node, rename, "/f.tmp", parse("/f"), replaces=True)
-    assert thin(node) == 1
+    assert remove_surplus_versions(node) == 1
     go_back(node, then)
     assert files(node) == {"/f": b"third"}
 

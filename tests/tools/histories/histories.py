@@ -49,7 +49,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from tests.api.conftest import NoMember
 from tests.support.hosts import Host, KilledError, Wire, pull
 from tests.tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of
@@ -147,7 +147,7 @@ class Past:
     def wrong_later(self, host: Host) -> list[str]:
         """What is not as it must be once hours have passed."""
         before = [(path, one) for (_, path), one in _kept(host)]
-        thin(host.repository)
+        remove_surplus_versions(host.repository)
         after = {(path, one.version.id) for (_, path), one in _kept(host)}
         latest: dict[tuple[str, int], PastVersion] = {}
         for path, one in before:

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from aeorsync.storage.maintenance.collector import GRACE_MS
-from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from tests.tools.simulation.acts import ACTS, step
 from tests.tools.simulation.nodes import Filters, Node
 from tests.tools.simulation.pasts import PASTS
@@ -177,7 +177,7 @@ async def _thin(run: Small, at: int) -> None:
     node = run.node(at)
     run.thinned_at, node.is_tending = run.world.now, True
     try:
-        thin(node.repository)
+        remove_surplus_versions(node.repository)
     finally:
         node.is_tending = False
 
