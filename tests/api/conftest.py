@@ -55,7 +55,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
+from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles

@@ -45,7 +45,7 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.released import (
+from aeorsync.storage.maintenance.droppable_files import (
     MAX_DROPPED_FILES,
     NO_DROPPABLE_FILES,
     DroppableFiles,

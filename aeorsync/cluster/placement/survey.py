@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
+from aeorsync.storage.maintenance.droppable_files import file_digest
 from aeorsync.storage.maintenance.eviction import read_cutoffs
-from aeorsync.storage.maintenance.released import file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path

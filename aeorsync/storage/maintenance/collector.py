@@ -13,7 +13,7 @@ The content of replaced versions is evicted if it takes too much disk space
 (`storage.maintenance.eviction`).
 
 If a folder limits its number of copies, this node removes the files that other nodes have
-confirmed they store (`storage.maintenance.released`).
+confirmed they store (`storage.maintenance.droppable_files`).
 
 The node continues to serve requests during a collection:
 
@@ -43,6 +43,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
+from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
     EvictionPlan,
@@ -52,7 +53,6 @@ from aeorsync.storage.maintenance.eviction import (
     record_eviction,
 )
 from aeorsync.storage.maintenance.marking import GarbageMarker
-from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (

@@ -7,7 +7,7 @@ Marking needs about 4 bytes of memory per entry and 4 bytes per chunk.
 
 If a folder limits its number of copies, this node has only some chunks of the files that are
 placed on other nodes. Those chunks are marked unless the file is released
-(`storage.maintenance.released`).
+(`storage.maintenance.droppable_files`).
 """
 
 import struct
@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
-from aeorsync.storage.maintenance.released import NO_DROPPABLE_FILES, DroppableFiles
+from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked

@@ -15,7 +15,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import DroppableFiles, file_digest
+from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.deltas import apply_deltas

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
-from aeorsync.storage.maintenance.released import DroppableFiles
+from aeorsync.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.storage.store.base import PERMIT
 from aeorsync.wire.holding import HeldFile
 from tests.support.loops import call_test

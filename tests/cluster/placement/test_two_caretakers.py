@@ -16,7 +16,7 @@ from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import DroppableFiles
+from aeorsync.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.placement import Share
 from aeorsync.storage.repository import Repository

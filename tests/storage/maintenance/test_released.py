@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.released import DroppableFiles, file_digest
+from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PERMIT
 from tests.storage.shortcuts import held, sides
