@@ -105,19 +105,19 @@ def no_conflicts(client: httpx.Client) -> None:
 
 
 def make_key(client: httpx.Client, label: str, *rules: dict[str, str]) -> str:
-    made = client.post("/auth/keys", json={"label": label, "rules": rules})
-    return made.raise_for_status().json()["key"]
+    response = client.post("/auth/keys", json={"label": label, "rules": rules})
+    return response.raise_for_status().json()["key"]
 
 
 def put(client: httpx.Client, path: str, content: bytes, **headers: str) -> str:
     """Write a file; returns its ETag."""
-    answer = client.put(f"/files{quote(path)}", content=content, headers=headers)
-    return answer.raise_for_status().headers["ETag"]
+    response = client.put(f"/files{quote(path)}", content=content, headers=headers)
+    return response.raise_for_status().headers["ETag"]
 
 
 def read(client: httpx.Client, path: str) -> bytes | None:
-    answer = client.get(f"/files{path}")
-    return None if answer.status_code == 404 else answer.raise_for_status().content
+    response = client.get(f"/files{path}")
+    return None if response.status_code == 404 else response.raise_for_status().content
 
 
 def delete(client: httpx.Client, path: str) -> None:
@@ -146,10 +146,10 @@ def press(within: Page | Locator, button: str) -> None:
     within.get_by_role("button", name=button).click()
 
 
-def act(page: Page, name: str, what: str) -> None:
+def act(page: Page, name: str, action: str) -> None:
     """Select an item from a row's action menu."""
     press(page, f"More actions for {name}")
-    page.get_by_role("menuitem", name=what).click()
+    page.get_by_role("menuitem", name=action).click()
 
 
 def says(within: Page | Locator, text: str) -> None:
