@@ -43,7 +43,7 @@ def test_page_is_small_and_preloads_all_its_scripts_and_styles(
     session.send("Network.enable")
     session.send("Network.clearBrowserCache")
     session.on(
-        "Network.loadingFinished", lambda told: lengths.append(int(told["encodedDataLength"]))
+        "Network.loadingFinished", lambda event: lengths.append(int(event["encodedDataLength"]))
     )
     sign_in(signed_out, node)
     says(signed_out, "Files and folders")
