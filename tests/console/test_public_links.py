@@ -55,7 +55,7 @@ def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
     held: list[Route] = []
     signed_out.route(
         lambda asked: asked.partition("?")[0] == url,
-        lambda way: way.continue_() if way.request.is_navigation_request() else held.append(way),
+        lambda route: route.continue_() if route.request.is_navigation_request() else held.append(route),
     )
     signed_out.goto(url)
     says(signed_out, "Loading…")
@@ -69,7 +69,7 @@ def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
     files = [{"path": f"{folder}/{at}.txt", "chunks": []} for at in range(1010)]
     client.post("/blobs/commit", json={"files": files}).raise_for_status()
     held: list[Route] = []
-    signed_out.route(re.compile(r"after=\d"), lambda way: held.append(way))  # noqa: PLW0108
+    signed_out.route(re.compile(r"after=\d"), lambda route: held.append(route))  # noqa: PLW0108
     with signed_out.expect_request(re.compile(r"after=\d")):
         signed_out.goto(share(folder))
     expect(signed_out.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
