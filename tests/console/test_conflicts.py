@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS, BOBS, PLAN, disagree, press, put, read, says, sizes, waits
+from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, says, sizes, waits
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -27,7 +27,7 @@ def none_is_left(page: Page) -> None:
 def test_non_overlapping_changes_are_merged_with_one_click(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/combine.txt")
+    create_conflict(client, f"{folder}/combine.txt")
     opened(page)
     says(page, "The changes do not overlap")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
@@ -43,7 +43,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
 def test_keeping_one_version_can_be_undone_after_a_reload(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/keep.txt")
+    create_conflict(client, f"{folder}/keep.txt")
     opened(page)
     press(page.get_by_role("region", name="Version:").last, "Keep")
     none_is_left(page)
@@ -74,7 +74,7 @@ def test_versions_are_labeled_with_user_and_key_name(
 
 
 def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, folder: str) -> None:
-    disagree(client, f"{folder}/both.txt")
+    create_conflict(client, f"{folder}/both.txt")
     opened(page)
     press(page, "Keep both files")
     none_is_left(page)
@@ -88,7 +88,7 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
 def test_overlapping_changes_can_be_resolved_by_keyboard(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/choose.txt", ADAS, PLAN.replace(b"dig", b"sleep"))
+    create_conflict(client, f"{folder}/choose.txt", ADAS, PLAN.replace(b"dig", b"sleep"))
     opened(page)
     combine = page.get_by_role("button", name="Merge both")
     expect(combine).to_be_disabled()
@@ -110,7 +110,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     for name in (f"{folder}/first.txt", f"{folder}/second.txt"):
-        disagree(client, name)
+        create_conflict(client, name)
     page.set_viewport_size(PHONE)
     opened(page)
     page.get_by_role("link", name="first.txt").click()
@@ -124,7 +124,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
 
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
-    disagree(client, f"{folder}/three.txt", ADAS, BOBS, PLAN.replace(b"rest", b"harvest"))
+    create_conflict(client, f"{folder}/three.txt", ADAS, BOBS, PLAN.replace(b"rest", b"harvest"))
     opened(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
@@ -154,7 +154,7 @@ def test_images_are_compared_side_by_side_or_overlaid(
 ) -> None:
     svg = b'<svg xmlns="http://www.w3.org/2000/svg" width="60" height="40">%b</svg>'
     square, circle = b'<rect width="40" height="40"/>', b'<circle cx="20" cy="20" r="20"/>'
-    disagree(client, f"{folder}/logo.svg", svg % square, svg % circle, base=None)
+    create_conflict(client, f"{folder}/logo.svg", svg % square, svg % circle, base=None)
     opened(page)
     expect(page.get_by_role("img", name="logo.svg")).to_have_count(2)
     expect(page.get_by_text(re.compile("60 . 40"))).to_have_count(2)
@@ -171,7 +171,7 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
 ) -> None:
     paths = [f"{folder}/{name}" for name in ("many/a.txt", "many/b.txt", "other/c.txt")]
     for path in paths:
-        disagree(client, path)
+        create_conflict(client, path)
     opened(page)
     page.get_by_role("combobox", name="Folder").select_option(f"{folder}/many")
     expect(page.get_by_role("checkbox", name="Select c.txt")).to_have_count(0)
@@ -189,7 +189,7 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
 def test_conflict_resolved_by_someone_else_shows_a_notice(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/slow.txt")
+    create_conflict(client, f"{folder}/slow.txt")
     opened(page)
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
@@ -201,7 +201,7 @@ def test_markup_in_file_names_and_contents_is_shown_as_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     name, text = "<img src=x onerror=alert(1)>.txt", b"<script>alert(%d)</script>\n"
-    disagree(client, f"{folder}/{name}", text % 1, text % 2, base=text % 3)
+    create_conflict(client, f"{folder}/{name}", text % 1, text % 2, base=text % 3)
     opened(page)
     expect(page.get_by_role("heading", name=name)).to_be_visible()
     expect(page.get_by_text("<script>alert(", exact=False).first).to_be_visible()
@@ -231,7 +231,7 @@ def test_each_version_shows_its_author_and_node(
 def test_version_heading_is_wide_enough_in_a_medium_window(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/plan.txt")
+    create_conflict(client, f"{folder}/plan.txt")
     page.set_viewport_size({"width": 1200, "height": 800})
     opened(page, f"{folder}/plan.txt")
     box = page.get_by_role("heading", name="current").bounding_box()
@@ -244,11 +244,11 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
 ) -> None:
     browser_errors.expect("412")
     for name in ("a.txt", "b.txt"):
-        disagree(client, f"{folder}/{name}")
+        create_conflict(client, f"{folder}/{name}")
     opened(page)
     page.get_by_role("checkbox", name="Select all").check()
     press(page, "Resolve…")
-    disagree(client, f"{folder}/b.txt", b"a third one", base=None)
+    create_conflict(client, f"{folder}/b.txt", b"a third one", base=None)
     page.get_by_role("menuitem", name="Keep the current versions").click()
     says(page.locator("#notices"), "resolved.")
     assert waits(client) == [f"{folder}/b.txt"]
@@ -258,7 +258,7 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
 def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/letter\u202etxt.exe")
+    create_conflict(client, f"{folder}/letter\u202etxt.exe")
     opened(page)
     expect(page.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()
     assert "\u202e" not in page.locator("body").inner_text()

@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import act, disagree, make_key, press, put, says, waits
+from tests.console.conftest import act, create_conflict, make_key, press, put, says, waits
 from tests.support.browser import Troubles, Window, go, look
 from tests.support.nodes import NodeProcess
 
@@ -80,8 +80,8 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
 def test_limited_key_sees_and_resolves_only_permitted_conflicts(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, "/guest/mine/torn.txt")
-    disagree(client, f"{folder}/secret/torn.txt")
+    create_conflict(client, "/guest/mine/torn.txt")
+    create_conflict(client, f"{folder}/secret/torn.txt")
     go(page, "conflicts")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     expect(page.get_by_text("secret")).to_have_count(0)

@@ -7,7 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import act, delete, disagree, press, put, read, says
+from tests.console.conftest import act, delete, create_conflict, press, put, read, says
 from tests.support.browser import audit, go, look
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
@@ -150,7 +150,7 @@ def test_folder_restore_is_previewed_applied_and_undone(
 def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/plan.txt")
+    create_conflict(client, f"{folder}/plan.txt")
     go(page, f"files{folder}")
     act(page, "plan.txt", "Delete")
     says(page, "Deleted plan.txt.")

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import (
-    disagree,
+    create_conflict,
     put,
     says,
 )
@@ -24,10 +24,10 @@ MOST_BYTES = 200_000
 def test_conflicts_are_counted_and_link_to_their_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/first.txt")
+    create_conflict(client, f"{folder}/first.txt")
     go(page, "")
     expect(page.get_by_role("link", name="Compare the versions of first.txt")).to_be_visible()
-    disagree(client, f"{folder}/second.txt")
+    create_conflict(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))
     expect(badge).to_contain_text("2 unresolved")
     says(page, "2 files have conflicts to resolve")

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import act, delete, disagree, press, put, says, sizes
+from tests.console.conftest import act, delete, create_conflict, press, put, says, sizes
 from tests.console.test_files_uploading import choose
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
@@ -151,8 +151,8 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
 def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    disagree(client, f"{folder}/plain.txt")
-    disagree(client, f"{folder}/diary.private/DDD")
+    create_conflict(client, f"{folder}/plain.txt")
+    create_conflict(client, f"{folder}/diary.private/DDD")
     go(page, f"conflicts{folder}/diary.private/DDD")
     says(page, "is private. Resolve this conflict with the aeorsync client")
     expect(page.get_by_role("button", name="Keep")).to_have_count(0)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import disagree, put, says
+from tests.console.conftest import create_conflict, put, says
 from tests.support.browser import Window, go, sign_in
 from tests.support.nodes import NodeProcess
 
@@ -38,7 +38,7 @@ def cyrillic_node(tmp_path: Path) -> Iterator[NodeProcess]:
         for number in range(5):
             put(client, f"/1/{number}", b"12")
         client.post("/versions/snapshots", json={"name": "7"}).raise_for_status()
-        disagree(client, "/1/5", b"1\n", b"2\n", base=b"0\n")
+        create_conflict(client, "/1/5", b"1\n", b"2\n", base=b"0\n")
         yield node
 
 
