@@ -137,7 +137,7 @@ def create_conflict(client: httpx.Client, path: str, *texts: bytes, base: bytes 
         put(client, path, text, **{"X-AeorSync-Base": seen})
 
 
-def waits(client: httpx.Client) -> list[str]:
+def conflict_paths(client: httpx.Client) -> list[str]:
     """Return the paths of all unresolved conflicts."""
     return [item["path"] for item in client.get("/sync/conflicts").json()["items"]]
 

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, says, sizes, waits
+from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, says, sizes, conflict_paths
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -37,7 +37,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     assert read(client, f"{folder}/combine.txt") == ADAS.replace(b"water", b"water twice")
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
-    assert waits(client) == [f"{folder}/combine.txt"]
+    assert conflict_paths(client) == [f"{folder}/combine.txt"]
 
 
 def test_keeping_one_version_can_be_undone_after_a_reload(
@@ -53,7 +53,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
     expect(page.get_by_role("heading", name="Recently resolved", level=2)).to_be_visible()
     press(page, "Undo")
     expect(page.get_by_role("heading", name="keep.txt")).to_be_visible()
-    assert waits(client) == [f"{folder}/keep.txt"]
+    assert conflict_paths(client) == [f"{folder}/keep.txt"]
     assert read(client, f"{folder}/keep.txt") == BOBS
 
 
@@ -120,7 +120,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
     page.get_by_role("link", name="second.txt").click()
     press(page, "Merge both")
     expect(page.get_by_role("link", name="first.txt")).to_be_visible()
-    assert waits(client) == [f"{folder}/first.txt"]
+    assert conflict_paths(client) == [f"{folder}/first.txt"]
 
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
@@ -180,10 +180,10 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
     press(page, "Resolve…")
     page.get_by_role("menuitem", name="Keep the current versions").click()
     expect(page.get_by_text("2 conflicts resolved.").first).to_be_visible()
-    assert waits(client) == [f"{folder}/other/c.txt"]
+    assert conflict_paths(client) == [f"{folder}/other/c.txt"]
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("checkbox", name="Select a.txt")).to_be_visible()
-    assert waits(client) == paths
+    assert conflict_paths(client) == paths
 
 
 def test_conflict_resolved_by_someone_else_shows_a_notice(
@@ -251,7 +251,7 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     create_conflict(client, f"{folder}/b.txt", b"a third one", base=None)
     page.get_by_role("menuitem", name="Keep the current versions").click()
     says(page.locator("#notices"), "resolved.")
-    assert waits(client) == [f"{folder}/b.txt"]
+    assert conflict_paths(client) == [f"{folder}/b.txt"]
     says(page, "Not completed: 1 of 2. Someone else modified the file first")
 
 

@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import act, create_conflict, make_key, press, put, says, waits
+from tests.console.conftest import act, create_conflict, make_key, press, put, says, conflict_paths
 from tests.support.browser import Troubles, Window, go, look
 from tests.support.nodes import NodeProcess
 
@@ -87,7 +87,7 @@ def test_limited_key_sees_and_resolves_only_permitted_conflicts(
     expect(page.get_by_text("secret")).to_have_count(0)
     press(page, "Merge both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
-    assert waits(client) == [f"{folder}/secret/torn.txt"]
+    assert conflict_paths(client) == [f"{folder}/secret/torn.txt"]
 
 
 def test_limited_key_sees_history_only_of_readable_files(
