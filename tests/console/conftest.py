@@ -146,7 +146,7 @@ def press(within: Page | Locator, button: str) -> None:
     within.get_by_role("button", name=button).click()
 
 
-def act(page: Page, name: str, action: str) -> None:
+def choose_row_action(page: Page, name: str, action: str) -> None:
     """Select an item from a row's action menu."""
     press(page, f"More actions for {name}")
     page.get_by_role("menuitem", name=action).click()

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import (
-    act,
+    choose_row_action,
     arrive,
     press,
     says,
@@ -87,7 +87,7 @@ def test_a_key_is_renamed_limited_and_revoked(
 ) -> None:
     made = client.post("/auth/keys", json={"label": "Old name"}).json()
     go(page, "access")
-    act(page, "Old name", "Edit")
+    choose_row_action(page, "Old name", "Edit")
     page.get_by_role("textbox", name="Key name").fill("New name")
     page.get_by_role("checkbox", name="Replace with new permissions").check()
     press(page, "Save")
@@ -202,7 +202,7 @@ def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
     person = {"username": "omar", "rules": [{"/notes/*.md": "-r------"}]}
     client.post("/system/users", json=person).raise_for_status()
     go(page, "access")
-    act(page, "omar", "Edit permissions")
+    choose_row_action(page, "omar", "Edit permissions")
     says(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
     look(page, "access-other-rules")
     press(page, "Save")

@@ -15,7 +15,7 @@ import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.console.conftest import (
-    act,
+    choose_row_action,
     arrive,
     delete,
     press,
@@ -180,7 +180,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     (lost,) = links - {second.node_id}
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
     go(page, "cluster?again")
-    act(page, "Old laptop", "Remove permanently")
+    choose_row_action(page, "Old laptop", "Remove permanently")
     press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
     says(page, "Removed Old laptop.")
     expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
@@ -353,7 +353,7 @@ def test_folder_policy_is_validated_created_and_removed(
     table = page.get_by_role("region", name="Folder policies")
     expect(table).to_contain_text("Newest wins")
     audit(page, "cluster-with-rules")
-    act(page, "/Photos", "Remove")
+    choose_row_action(page, "/Photos", "Remove")
     press(page.get_by_role("dialog"), "Remove")
     says(page, "No policies. All folders are writable on every node")
     assert policies(client) == []
@@ -367,7 +367,7 @@ def test_folder_policy_can_limit_the_number_of_copies(
     go(page, "cluster")
     table = page.get_by_role("region", name="Folder policies")
     dialog = page.get_by_role("dialog")
-    act(page, "/Photos", "Edit")
+    choose_row_action(page, "/Photos", "Edit")
     dialog.get_by_label("Writable on").select_option("All nodes")
     dialog.get_by_label("Store file contents on").select_option("One node")
     press(dialog, "Save")

@@ -7,7 +7,7 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import act, delete, press, put, says, sizes
+from tests.console.conftest import choose_row_action, delete, press, put, says, sizes
 from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
@@ -336,7 +336,7 @@ def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
     expect(page.get_by_role("menu")).to_be_visible()
     page.go_back()
     expect(page.get_by_role("menu")).to_be_hidden()
-    act(page, "readme.txt", "Rename")
+    choose_row_action(page, "readme.txt", "Rename")
     expect(page.get_by_role("dialog")).to_be_visible()
     page.go_forward()
     expect(page.get_by_role("dialog")).to_be_hidden()

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import APIResponse, Page, Route, expect
 
 from tests.console.conftest import (
-    act,
+    choose_row_action,
     delete,
     press,
     put,
@@ -50,7 +50,7 @@ def test_rename_rejects_an_existing_name_and_can_be_undone(
     folder_page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("409")
-    act(folder_page, "a.txt", "Rename")
+    choose_row_action(folder_page, "a.txt", "Rename")
     folder_page.get_by_label("New name").fill("b.txt")
     press(folder_page, "Rename")
     expect(folder_page.get_by_role("alert")).to_contain_text("b.txt")
@@ -95,12 +95,12 @@ def test_moving_several_files_can_be_undone(
 def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
-    act(folder_page, "inner", "Delete")
+    choose_row_action(folder_page, "inner", "Delete")
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="inner")).to_be_visible()
     assert sizes(client, folder).keys() == set(TREE)
-    act(folder_page, "inner", "Delete")
+    choose_row_action(folder_page, "inner", "Delete")
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
@@ -117,7 +117,7 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
 def test_deletion_can_be_undone_once_after_a_reload(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
-    act(folder_page, "a.txt", "Delete")
+    choose_row_action(folder_page, "a.txt", "Delete")
     says(folder_page, "Deleted a.txt.")
     folder_page.reload()
     press(folder_page, "Undo")
@@ -167,7 +167,7 @@ def test_a_new_folder_is_opened(folder_page: Page, folder: str) -> None:
 
 def test_files_and_folders_are_downloaded_by_the_browser_itself(folder_page: Page) -> None:
     with folder_page.expect_download() as one:
-        act(folder_page, "a.txt", "Download")
+        choose_row_action(folder_page, "a.txt", "Download")
     assert Path(one.value.path()).read_bytes() == b"a.txt"
     folder_page.get_by_label("Select a.txt").check()
     folder_page.get_by_label("Select inner").check()
@@ -186,7 +186,7 @@ def test_folder_is_restored_from_a_snapshot(
     go(folder_page, f"files{folder}?at={made.json()['id']}")
     says(folder_page, "Viewing snapshot")
     look(folder_page, "files-snapshot")
-    act(folder_page, "inner", "Restore")
+    choose_row_action(folder_page, "inner", "Restore")
     says(folder_page, "Restored inner from the snapshot.")
     assert sizes(client, folder).keys() == set(TREE)
     folder_page.get_by_role("link", name="Back to current files").click()
@@ -195,7 +195,7 @@ def test_folder_is_restored_from_a_snapshot(
 
 def test_copied_link_opens_the_same_file(folder_page: Page) -> None:
     folder_page.context.grant_permissions(["clipboard-read", "clipboard-write"])
-    act(folder_page, "a.txt", "Copy link")
+    choose_row_action(folder_page, "a.txt", "Copy link")
     says(folder_page, "Link copied.")
     link = folder_page.evaluate("navigator.clipboard.readText()")
     go(folder_page, "files")
@@ -243,7 +243,7 @@ def test_rename_error_is_shown_even_after_its_dialog_was_closed(
     browser_errors.expect("409")
     held: list[Route] = []
     folder_page.route("**/a.txt", lambda route: held.append(route))  # noqa: PLW0108
-    act(folder_page, "a.txt", "Rename")
+    choose_row_action(folder_page, "a.txt", "Rename")
     folder_page.get_by_label("New name").fill("b.txt")
     press(folder_page, "Rename")
     folder_page.keyboard.press("Escape")

@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import act, create_conflict, make_key, press, put, says, conflict_paths
+from tests.console.conftest import choose_row_action, create_conflict, make_key, press, put, says, conflict_paths
 from tests.support.browser import Troubles, Window, go, look
 from tests.support.nodes import NodeProcess
 
@@ -68,7 +68,7 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
     look(page, "files-limited")
     page.get_by_role("link", name="mine").click()
     expect(page.get_by_role("button", name="Upload", exact=True)).to_be_visible()
-    act(page, "c.txt", "Delete")
+    choose_row_action(page, "c.txt", "Delete")
     expect(page.get_by_role("link", name="c.txt")).to_be_hidden()
     press(page, "Undo")
     expect(page.get_by_role("link", name="c.txt")).to_be_visible()

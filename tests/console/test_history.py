@@ -7,7 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import act, delete, create_conflict, press, put, read, says
+from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, read, says
 from tests.support.browser import audit, go, look
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
@@ -31,7 +31,7 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
 ) -> None:
     now = read(client, plan_path)
     go(page, f"files{folder}")
-    act(page, "plan.md", "History")
+    choose_row_action(page, "plan.md", "History")
     expect(versions(page)).to_have_count(2)
     expect(versions(page).first).to_contain_text("Current")
     expect(versions(page).first).to_contain_text("+14 bytes")
@@ -152,7 +152,7 @@ def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
 ) -> None:
     create_conflict(client, f"{folder}/plan.txt")
     go(page, f"files{folder}")
-    act(page, "plan.txt", "Delete")
+    choose_row_action(page, "plan.txt", "Delete")
     says(page, "Deleted plan.txt.")
     press(page, "Undo")
     expect(page.get_by_role("link", name="plan.txt", exact=True)).to_be_visible()

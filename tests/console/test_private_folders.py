@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import act, delete, create_conflict, press, put, says, sizes
+from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, says, sizes
 from tests.console.test_files_uploading import choose
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
@@ -100,13 +100,13 @@ def test_store_cannot_be_renamed_or_used_as_a_move_destination(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
     refused = folder_page.get_by_role("dialog").get_by_text("is private and can be modified only")
-    act(folder_page, "plain.txt", "Move")
+    choose_row_action(folder_page, "plain.txt", "Move")
     press(folder_page.get_by_role("dialog"), "diary.private")
     expect(folder_page.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
     press(folder_page, "Move here")
     expect(refused).to_be_visible()
     folder_page.keyboard.press("Escape")
-    act(folder_page, "diary.private", "Rename")
+    choose_row_action(folder_page, "diary.private", "Rename")
     folder_page.get_by_label("New name").fill("other")
     folder_page.get_by_label("New name").press("Enter")
     expect(refused).to_be_visible()
@@ -123,7 +123,7 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     assert sizes(client, folder).keys() == {"plain.txt"}
     press(folder_page, "Undo")
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
-    act(folder_page, "diary.private", "Delete")
+    choose_row_action(folder_page, "diary.private", "Delete")
     wait_until(lambda: sizes(client, folder).keys() == {"plain.txt"})
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
@@ -138,7 +138,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
     for name in "plain.txt", "diary.private/AAA":
         delete(client, f"{folder}/{name}")
     go(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
-    act(page, "own", "Restore")
+    choose_row_action(page, "own", "Restore")
     expect(
         page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
     ).to_be_visible()

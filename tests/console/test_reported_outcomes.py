@@ -9,7 +9,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import act, arrive, press, put, says
+from tests.console.conftest import choose_row_action, arrive, press, put, says
 from tests.support.browser import Window, go
 from tests.support.nodes import NodeProcess, pair, wait_until
 
@@ -83,7 +83,7 @@ def test_undoing_a_deletion_reports_files_that_did_not_come_back(
     put(client, f"{folder}/inner/a", b"a")
     alter_responses(page, "**/files/restore", lambda body: body.update(missing=["/inner/b"]))
     arrive(page, f"files{folder}")
-    act(page, "inner", "Delete")
+    choose_row_action(page, "inner", "Delete")
     press(page, "Undo")
     says(page, "Restored inner, except for 1 file not available on any reachable node.")
 

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import act, arrive, delete, press, put, says
+from tests.console.conftest import choose_row_action, arrive, delete, press, put, says
 from tests.support.browser import audit, go
 
 
@@ -32,10 +32,10 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
     audit(page, "snapshots")
-    act(page, "Before", "Rename")
+    choose_row_action(page, "Before", "Rename")
     page.get_by_role("textbox", name="Name").fill("auto-repair day")
     press(page, "Rename")
-    act(page, "auto-repair day", "Delete")
+    choose_row_action(page, "auto-repair day", "Delete")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("heading", name="No snapshots yet")).to_be_visible()
 

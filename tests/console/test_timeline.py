@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import act, delete, press, put, read, says
+from tests.console.conftest import choose_row_action, delete, press, put, read, says
 from tests.support.browser import audit, go
 
 
@@ -21,7 +21,7 @@ def test_damage_is_marked_previewed_and_undone(
         put(ada, f"{path}.locked", b"unreadable")
         delete(ada, path)
     go(page, f"files{folder}")
-    act(page, "docs", "History")
+    choose_row_action(page, "docs", "History")
     expect(entries(page)).to_have_count(2)
     burst, upload = entries(page).all()
     expect(burst).to_contain_text("12 modified, 12 renamed Possible damage")
