@@ -152,7 +152,7 @@ def choose_row_action(page: Page, name: str, action: str) -> None:
     page.get_by_role("menuitem", name=action).click()
 
 
-def says(within: Page | Locator, text: str) -> None:
+def expect_text(within: Page | Locator, text: str) -> None:
     expect(within.get_by_text(text)).to_be_visible()
 
 

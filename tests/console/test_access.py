@@ -10,7 +10,7 @@ from tests.console.conftest import (
     choose_row_action,
     arrive,
     press,
-    says,
+    expect_text,
 )
 from tests.support.browser import (
     Troubles,
@@ -39,7 +39,7 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
     choose_photos(page)
-    says(page, "Can read and add to Photos.")
+    expect_text(page, "Can read and add to Photos.")
     audit(page, "access-new-key")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “<b>Drone</b> pictures” is ready")
@@ -53,7 +53,7 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     ready.get_by_role("radio", name="Sync a folder").check()
     commands = ready.get_by_label("Sync commands")
     expect(commands).to_contain_text(f"aeorsync sync ~/Photos {node.url}/Photos --watch")
-    says(page, "Existing files in ~/Photos will be uploaded.")
+    expect_text(page, "Existing files in ~/Photos will be uploaded.")
     audit(page, "access-key-folder")
     press(ready, "I have saved the key")
     expect(page.get_by_role("row", name="Drone")).to_contain_text("Read and add to Photos")
@@ -112,11 +112,11 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
     press(page, "Create key")
     key = page.get_by_label("New API key").inner_text()
     press(page, "I have saved the key")
-    says(page, "Same permissions as priya: read and add to Photos")
+    expect_text(page, "Same permissions as priya: read and add to Photos")
     look(page, "access-people")
     page.get_by_role("button", name="More actions for priya", exact=True).click()
     page.get_by_role("menuitem", name="Suspend").click()
-    says(page, "suspended")
+    expect_text(page, "suspended")
     with node.client(key) as locked:
         assert locked.get("/files").status_code == 401
 
@@ -131,10 +131,10 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: P
     audit(page, "access-somebody-new")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “Office computer” is ready")
-    says(ready, "works only on this machine")
+    expect_text(ready, "works only on this machine")
     link = ready.get_by_label("Sign-in link").inner_text()
     signed_out.goto(link)
-    says(signed_out, "noor")
+    expect_text(signed_out, "noor")
     expect(signed_out.get_by_text("Photos").first).to_be_visible()
     expect(signed_out.get_by_role("link", name="Maintenance")).to_have_count(0)
 
@@ -189,7 +189,7 @@ def test_invitation_code_is_accepted_in_the_sign_in_key_field(
     field = signed_out.get_by_label("Key")
     field.fill("1-rivr-lamp")
     press(signed_out, "Sign in")
-    says(signed_out, "Did you mean river?")
+    expect_text(signed_out, "Did you mean river?")
     field.fill(code)
     press(signed_out, "Sign in")
     expect(signed_out.get_by_role("link", name="ideas.md")).to_have_count(0)
@@ -203,7 +203,7 @@ def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
     client.post("/system/users", json=person).raise_for_status()
     go(page, "access")
     choose_row_action(page, "omar", "Edit permissions")
-    says(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
+    expect_text(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
     look(page, "access-other-rules")
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_be_hidden()

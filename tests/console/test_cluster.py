@@ -21,7 +21,7 @@ from tests.console.conftest import (
     press,
     put,
     read,
-    says,
+    expect_text,
 )
 from tests.support.browser import (
     Troubles,
@@ -97,7 +97,7 @@ def test_peer_connection_is_paused_and_resumed(
 ) -> None:
     audit(cluster, "cluster")
     press(cluster, "Pause Workshop")
-    says(cluster, "will not pull from or push to the peer until you resume")
+    expect_text(cluster, "will not pull from or push to the peer until you resume")
     assert not terms(client, second)["enabled"]
     press(cluster, "Resume Workshop")
     expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
@@ -129,7 +129,7 @@ def test_sync_filters_are_described_and_validated_before_saving(
     assert saved["sync_paths"] == ["/Photos", "/Photos/**", "/notes", "/notes/**"]
     assert saved["excludes"] == ["**/*.tmp"]
     assert (saved["bandwidth_limit"], saved["compression"]) == (2000, "none")
-    says(cluster, "Only /Photos and /notes, except")
+    expect_text(cluster, "Only /Photos and /notes, except")
     press(cluster, "Sync settings for Workshop")
     expect(only).to_have_value("/Photos\n/notes")
 
@@ -143,7 +143,7 @@ def test_sync_runs_are_listed_and_filtered_by_node_and_result(
     # The nodes also exchange their own member records, possibly later.
     expect(runs.get_by_role("row").filter(has_text="received").first).to_be_visible()
     cluster.get_by_label("Filter by result").select_option("Failed")
-    says(cluster, "No matching sync runs in the last 30 days.")
+    expect_text(cluster, "No matching sync runs in the last 30 days.")
     cluster.get_by_label("Filter by result").select_option("All")
     cluster.get_by_label("Node", exact=True).select_option("Workshop")
     expect(runs.get_by_role("row").nth(1)).to_contain_text("Workshop")
@@ -155,7 +155,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     go(page, "")
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
-    says(dialog, "This address works only on this machine.")
+    expect_text(dialog, "This address works only on this machine.")
     look(page, "join-address")
     press(dialog, "Show command")
     command = dialog.get_by_label("Command to run").inner_text()
@@ -170,7 +170,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
             ["bash", "-c", command], cwd=tmp_path, env=environment, stdout=log, stderr=log
         )
     try:
-        says(page, "The new node has joined")
+        expect_text(page, "The new node has joined")
     finally:
         joined.terminate()
         joined.wait()
@@ -182,7 +182,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     go(page, "cluster?again")
     choose_row_action(page, "Old laptop", "Remove permanently")
     press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
-    says(page, "Removed Old laptop.")
+    expect_text(page, "Removed Old laptop.")
     expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
     members = client.get("/sync/members").json()["items"]
     assert next(one for one in members if one["node_id"] == lost)["removed_at"]
@@ -222,7 +222,7 @@ def test_node_that_was_offline_asks_whether_to_keep_deleted_files(page: Page) ->
     pretend(page, lambda told: told.update(absence=absence))
     press(page, "Review")
     dialog = page.get_by_role("dialog", name="Deleted while this node was offline")
-    says(dialog, "/<i>.txt")
+    expect_text(dialog, "/<i>.txt")
     audit(page, "absence")
     sent: list[Any] = []
 
@@ -249,7 +249,7 @@ def test_running_sync_shows_its_progress(page: Page) -> None:
     pretend(page, lambda told: told["peers"][0].update(progress=running))
     bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
-    says(page, "1,200 of 5,000 files")
+    expect_text(page, "1,200 of 5,000 files")
     look(page, "cluster-progress")
 
 
@@ -261,8 +261,8 @@ def test_running_sync_can_be_stopped_and_paused(
         put(other, "/film.mp4", os.urandom(5_000_000))
         expect(cluster.get_by_role("progressbar", name="Receiving")).to_be_visible()
         press(cluster, "Stop syncing with Workshop")
-        says(cluster, "Stopped. Syncing will resume automatically")
-        says(cluster, "Sync stopped")
+        expect_text(cluster, "Stopped. Syncing will resume automatically")
+        expect_text(cluster, "Sync stopped")
         look(cluster, "cluster-stopped")
         press(cluster, "Pause syncing")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
@@ -298,7 +298,7 @@ def test_overview_mentions_the_exclusions_of_a_filtered_peer(
 def test_comparing_nodes_reports_the_result(page: Page) -> None:
     arrive(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
-    says(page, "Compared with 1 node. No files are missing from this node.")
+    expect_text(page, "Compared with 1 node. No files are missing from this node.")
 
 
 def test_file_and_folder_with_the_same_name_can_both_be_kept(
@@ -312,7 +312,7 @@ def test_file_and_folder_with_the_same_name_can_both_be_kept(
         put(other, "/contact/inside.txt", b"in a folder")
         other.patch(pause, json={"enabled": True}).raise_for_status()
     go(page, "conflicts")
-    says(page, "A file and a folder have the same name")
+    expect_text(page, "A file and a folder have the same name")
     look(page, "conflict-file-and-folder")
     press(page, "Keep both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
@@ -355,7 +355,7 @@ def test_folder_policy_is_validated_created_and_removed(
     audit(page, "cluster-with-rules")
     choose_row_action(page, "/Photos", "Remove")
     press(page.get_by_role("dialog"), "Remove")
-    says(page, "No policies. All folders are writable on every node")
+    expect_text(page, "No policies. All folders are writable on every node")
     assert policies(client) == []
 
 
@@ -405,7 +405,7 @@ def test_folder_on_a_non_writer_node_warns_that_changes_stay_local(
     put(client, "/notes/a.txt", b"a")
     go(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
-    says(page, "Changes made here stay on this node.")
+    expect_text(page, "Changes made here stay on this node.")
     page.get_by_role("link", name="All files").click()
     expect(page.get_by_role("link", name="notes", exact=True)).to_be_visible()
     expect(page.get_by_text("Changes made here stay on this node.")).to_be_hidden()
@@ -432,8 +432,8 @@ def test_data_placement_shows_each_nodes_share_and_pending_transfers(
         route.fulfill(json=told)
 
     page.route("**/sync/placement/nodes", answer)
-    says(shares, "12 files (60 MB) to download, about 2 min left.")
-    says(shares, "3 files (5.0 MB) left to transfer.")
+    expect_text(shares, "12 files (60 MB) to download, about 2 min left.")
+    expect_text(shares, "3 files (5.0 MB) left to transfer.")
     audit(page, "cluster-placement")
     page.unroute_all(behavior="ignoreErrors")
     client.delete("/sync/policies", params={"path": films}).raise_for_status()

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, says, sizes, conflict_paths
+from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, expect_text, sizes, conflict_paths
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -29,7 +29,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
 ) -> None:
     create_conflict(client, f"{folder}/combine.txt")
     opened(page)
-    says(page, "The changes do not overlap")
+    expect_text(page, "The changes do not overlap")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit(page, "conflict-combine")
     press(page, "Merge both")
@@ -141,7 +141,7 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     put(client, f"{folder}/gone.txt", ADAS)
     client.delete(f"/files{folder}/gone.txt", headers={"X-AeorSync-Base": seen}).raise_for_status()
     opened(page)
-    says(page, "deleted in one place and modified")
+    expect_text(page, "deleted in one place and modified")
     expect(page.locator("mark", has_text="deep")).to_be_visible()
     look(page, "conflict-deletion")
     press(page, "Delete file")
@@ -193,7 +193,7 @@ def test_conflict_resolved_by_someone_else_shows_a_notice(
     opened(page)
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
-    says(page, "Someone else has already resolved this conflict")
+    expect_text(page, "Someone else has already resolved this conflict")
     assert read(client, f"{folder}/slow.txt") == ADAS
 
 
@@ -221,7 +221,7 @@ def test_each_version_shows_its_author_and_node(
             put(theirs, f"{folder}/team.txt", text, **base)
     named = client.get("/sync/status").json()["name"]
     opened(page)
-    says(page, "bob and ada modified this file at the same time.")
+    expect_text(page, "bob and ada modified this file at the same time.")
     expect(page.get_by_role("region", name="Version: ada")).to_contain_text(f"on {named}")
     press(page, "Keep this: ada")
     expect(page.get_by_text("Kept ada's version of team.txt.").first).to_be_visible()
@@ -250,9 +250,9 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     press(page, "Resolve…")
     create_conflict(client, f"{folder}/b.txt", b"a third one", base=None)
     page.get_by_role("menuitem", name="Keep the current versions").click()
-    says(page.locator("#notices"), "resolved.")
+    expect_text(page.locator("#notices"), "resolved.")
     assert conflict_paths(client) == [f"{folder}/b.txt"]
-    says(page, "Not completed: 1 of 2. Someone else modified the file first")
+    expect_text(page, "Not completed: 1 of 2. Someone else modified the file first")
 
 
 def test_right_to_left_override_in_a_file_name_is_masked(

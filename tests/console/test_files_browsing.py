@@ -7,7 +7,7 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import choose_row_action, delete, press, put, says, sizes
+from tests.console.conftest import choose_row_action, delete, press, put, expect_text, sizes
 from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
@@ -46,7 +46,7 @@ def names(node: NodeProcess) -> list[str]:
 def large_folder(page: Page, names: list[str]) -> Page:
     """The page of the large folder, scrolled to the top."""
     go(page, "files/archive")
-    says(page, f"{len(names):,} items")
+    expect_text(page, f"{len(names):,} items")
     scroll(page, 0)
     expect(page.get_by_role("link", name=names[0])).to_be_visible()
     return page
@@ -54,7 +54,7 @@ def large_folder(page: Page, names: list[str]) -> Page:
 
 def visit(page: Page, folder: str, count: int) -> None:
     go(page, f"files{folder}")
-    says(page, f"{count} items")
+    expect_text(page, f"{count} items")
     expect(page.get_by_role("link", name="page-0000.txt")).to_be_visible()
 
 
@@ -106,7 +106,7 @@ def test_only_visible_rows_are_rendered_and_scrolling_is_fast(large_folder: Page
 def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page) -> None:
     large_folder.keyboard.press("/")
     large_folder.keyboard.type("SCAN-123")
-    says(large_folder, "10 found")
+    expect_text(large_folder, "10 found")
     large_folder.get_by_label("Search names").fill("photo")
     expect(large_folder.get_by_role("link", name="Photos")).to_be_visible()
     large_folder.get_by_label("Search names").fill("e")
@@ -117,7 +117,7 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page
         large_folder.get_by_role("heading", name="No results for “no such name”")
     ).to_be_visible()
     large_folder.get_by_label("Search names").fill("")
-    says(large_folder, "1,600 items")
+    expect_text(large_folder, "1,600 items")
 
 
 def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> None:
@@ -155,7 +155,7 @@ def test_listing_updates_when_another_client_changes_the_folder(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     go(page, f"files{folder}")
-    says(page, "This folder is empty")
+    expect_text(page, "This folder is empty")
     put(client, f"{folder}/fresh.txt", b"new")
     expect(page.get_by_role("link", name="fresh.txt")).to_be_visible()
     delete(client, f"{folder}/fresh.txt")
@@ -176,7 +176,7 @@ def test_loading_indicator_is_shown_while_a_folder_is_being_fetched(
 ) -> None:
     page.route(f"**/files{folder}/?*", lambda _: None)
     go(page, f"files{folder}")
-    says(page, "loading…")
+    expect_text(page, "loading…")
 
 
 def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) -> None:
@@ -186,9 +186,9 @@ def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) ->
     )
     go(page, "files/notes")
     page.get_by_label("Search names").fill("rhinoceros")
-    says(page, "File contents are still being indexed.")
+    expect_text(page, "File contents are still being indexed.")
     page.unroute("**/search?*")
-    says(page, "No file contents match either.")
+    expect_text(page, "No file contents match either.")
 
 
 def test_name_search_matches_words_in_any_order_and_file_extensions(page: Page) -> None:
@@ -216,7 +216,7 @@ def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: st
     rows = page.get_by_role("row")
     expect(rows.nth(0)).to_contain_text("harbour map.txt")
     expect(page.get_by_role("mark")).to_have_count(2)
-    says(page, "the harbour <b>fees</b> of last summer")
+    expect_text(page, "the harbour <b>fees</b> of last summer")
     audit(page, "files-texts")
     page.get_by_label("Search names and contents").fill("harb")
     expect(page.get_by_text("3 found", exact=True)).to_be_visible()
@@ -234,7 +234,7 @@ def test_range_selection_includes_rows_that_were_never_rendered(
     expect(large_folder.get_by_role("link", name=names[-1])).to_be_visible()
     scroll(large_folder, 1299)
     large_folder.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
-    says(large_folder, "1,300 selected")
+    expect_text(large_folder, "1,300 selected")
     look(large_folder, "files-chosen")
     assert downloaded(large_folder) == names[:1300]
 
@@ -247,10 +247,10 @@ def test_select_all_offers_no_actions_until_all_names_are_loaded(
     large_folder.route("**/files/archive/?sort=name&order=asc", lambda route: held.append(route))  # noqa: PLW0108
     with large_folder.expect_request("**/files/archive/?sort=name&order=asc"):
         large_folder.keyboard.press("Control+a")
-    says(large_folder, "selecting…")
+    expect_text(large_folder, "selecting…")
     expect(large_folder.get_by_role("button", name="Delete")).to_be_hidden()
     large_folder.unroute_all()
-    says(large_folder, "1,600 selected")
+    expect_text(large_folder, "1,600 selected")
     assert downloaded(large_folder) == names
 
 
@@ -258,7 +258,7 @@ def test_select_all_selects_every_search_result(page: Page, names: list[str]) ->
     go(page, "files?find=scan-1")
     expect(page.get_by_role("link", name=names[1000])).to_be_visible()
     page.get_by_label("Select all").click()
-    says(page, "600 selected")
+    expect_text(page, "600 selected")
 
 
 def test_range_selection_is_unaffected_by_files_inserted_before_it(
@@ -274,9 +274,9 @@ def test_range_selection_is_unaffected_by_files_inserted_before_it(
 
     page.route(f"**/files{folder}/?*offset=0&limit=*", intrude)
     page.get_by_label("Select page-0005.txt").click(modifiers=["Shift"])
-    says(page, "4 selected")
+    expect_text(page, "4 selected")
     press(page, "Delete")
-    says(page, "Deleted 4 items.")
+    expect_text(page, "Deleted 4 items.")
     assert sorted(sizes(client, folder))[100:] == made[:2] + made[6:]
 
 
@@ -291,9 +291,9 @@ def test_bulk_move_counts_failures_and_moves_the_other_files(
     dialog = page.get_by_role("dialog", name="Move 30 items")
     press(dialog, "Up to")
     press(dialog, "goal")
-    says(dialog, f"{folder}/goal")
+    expect_text(dialog, f"{folder}/goal")
     press(dialog, "Move here")
-    says(page, "Moved 25 items to goal.")
+    expect_text(page, "Moved 25 items to goal.")
     expect(page.get_by_role("alert")).to_contain_text("Not completed: 5 of 30.")
     assert sorted(sizes(client, f"{folder}/source")) == made[:5]
 
@@ -320,9 +320,9 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
     page.get_by_label("Select all").click()
     with requests(page) as asked:
         page.get_by_role("button", name="Delete", exact=True).click()
-        says(page, "Deleted 510 items.")
+        expect_text(page, "Deleted 510 items.")
         assert sizes(client, folder) == {}
-        says(page, "This folder is empty")
+        expect_text(page, "This folder is empty")
         press(page, "Undo")
         expect(page.get_by_text("510 items", exact=True)).to_be_visible()
     assert sorted(sizes(client, folder)) == made
@@ -358,7 +358,7 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
     look(page, "files-gone")
     press(page, "Trash")
     press(page, "Restore inner")
-    says(page, f"{count} items")
+    expect_text(page, f"{count} items")
 
 
 def test_missing_folder_shows_not_found_and_links_to_its_parent(

@@ -14,7 +14,7 @@ from tests.console.conftest import (
     delete,
     press,
     put,
-    says,
+    expect_text,
     sizes,
 )
 from tests.support.browser import (
@@ -70,7 +70,7 @@ def test_delete_key_acts_on_the_focused_file_after_rows_are_inserted(
     expect(folder_page.get_by_role("link", name="aa.txt")).to_be_visible()
     expect(folder_page.get_by_role("row").filter(has_text="b.txt")).to_be_focused()
     folder_page.keyboard.press("Delete")
-    says(folder_page, "Deleted b.txt.")
+    expect_text(folder_page, "Deleted b.txt.")
     assert sizes(client, folder).keys() == {"aa.txt", *TREE} - {"b.txt"}
 
 
@@ -82,9 +82,9 @@ def test_moving_several_files_can_be_undone(
     press(folder_page, "Move")
     dialog = folder_page.get_by_role("dialog", name="Move 2 items")
     press(dialog, "inner")
-    says(dialog, f"{folder}/inner")
+    expect_text(dialog, f"{folder}/inner")
     press(dialog, "Move here")
-    says(folder_page, "Moved 2 items to inner.")
+    expect_text(folder_page, "Moved 2 items to inner.")
     assert sizes(client, folder).keys() == {"inner/a.txt", "inner/b.txt", *TREE[2:]}
     expect(folder_page.get_by_role("link", name="b.txt")).to_be_hidden()
     press(folder_page, "Undo")
@@ -104,13 +104,13 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
-    says(folder_page, "folder with 2 files")
+    expect_text(folder_page, "folder with 2 files")
     look(folder_page, "files-deleted")
     press(folder_page, "Restore inner")
-    says(folder_page, "No deleted files in this folder.")
+    expect_text(folder_page, "No deleted files in this folder.")
     assert sizes(client, folder).keys() == set(TREE)
     press(folder_page.get_by_role("dialog"), "Undo")
-    says(folder_page, "folder with 2 files")
+    expect_text(folder_page, "folder with 2 files")
     assert sizes(client, folder).keys() == {"a.txt", "b.txt"}
 
 
@@ -118,7 +118,7 @@ def test_deletion_can_be_undone_once_after_a_reload(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
     choose_row_action(folder_page, "a.txt", "Delete")
-    says(folder_page, "Deleted a.txt.")
+    expect_text(folder_page, "Deleted a.txt.")
     folder_page.reload()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
@@ -138,7 +138,7 @@ def test_context_menu_applies_to_the_whole_selection(
     folder_page.keyboard.press("Escape")
     folder_page.get_by_role("link", name="b.txt").click(button="right")
     folder_page.get_by_role("menuitem", name="Delete").click()
-    says(folder_page, "Deleted 2 items.")
+    expect_text(folder_page, "Deleted 2 items.")
     assert sizes(client, folder).keys() == set(TREE[2:])
 
 
@@ -147,7 +147,7 @@ def test_dragging_a_file_onto_a_folder_moves_it(
 ) -> None:
     name = folder_page.get_by_role("link", name="a.txt", exact=True)
     name.drag_to(folder_page.get_by_role("link", name="inner"))
-    says(folder_page, "Moved a.txt to inner.")
+    expect_text(folder_page, "Moved a.txt to inner.")
     assert sizes(client, folder).keys() == {"inner/a.txt", *TREE[1:]}
 
 
@@ -162,7 +162,7 @@ def test_a_new_folder_is_opened(folder_page: Page, folder: str) -> None:
         folder_page.get_by_role("heading", name=f"Files in {folder}/100% for you?")
     ).to_be_attached()
     press(folder_page, "Undo")
-    says(folder_page, "3 items")
+    expect_text(folder_page, "3 items")
 
 
 def test_files_and_folders_are_downloaded_by_the_browser_itself(folder_page: Page) -> None:
@@ -184,10 +184,10 @@ def test_folder_is_restored_from_a_snapshot(
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
     delete(client, f"{folder}/inner")
     go(folder_page, f"files{folder}?at={made.json()['id']}")
-    says(folder_page, "Viewing snapshot")
+    expect_text(folder_page, "Viewing snapshot")
     look(folder_page, "files-snapshot")
     choose_row_action(folder_page, "inner", "Restore")
-    says(folder_page, "Restored inner from the snapshot.")
+    expect_text(folder_page, "Restored inner from the snapshot.")
     assert sizes(client, folder).keys() == set(TREE)
     folder_page.get_by_role("link", name="Back to current files").click()
     expect(folder_page.get_by_role("link", name="inner")).to_be_visible()
@@ -196,7 +196,7 @@ def test_folder_is_restored_from_a_snapshot(
 def test_copied_link_opens_the_same_file(folder_page: Page) -> None:
     folder_page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     choose_row_action(folder_page, "a.txt", "Copy link")
-    says(folder_page, "Link copied.")
+    expect_text(folder_page, "Link copied.")
     link = folder_page.evaluate("navigator.clipboard.readText()")
     go(folder_page, "files")
     folder_page.goto(link)

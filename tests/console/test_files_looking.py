@@ -12,7 +12,7 @@ from tests.console.conftest import (
     delete,
     press,
     put,
-    says,
+    expect_text,
 )
 from tests.support.browser import (
     audit,
@@ -121,12 +121,12 @@ def test_preview_announces_a_change_without_replacing_the_text(
     text = look_at(page, folder, "news.txt")
     expect(text).to_have_text("old")
     put(client, f"{folder}/news.txt", b"new")
-    says(page, "Modified just now.")
+    expect_text(page, "Modified just now.")
     expect(text).to_have_text("old")
     press(page, "Show latest version")
     expect(text).to_have_text("new")
     delete(client, f"{folder}/news.txt")
-    says(page, "This file was just deleted or moved.")
+    expect_text(page, "This file was just deleted or moved.")
 
 
 def test_preview_is_not_clipped_in_a_short_window(

@@ -12,7 +12,7 @@ from tests.console.conftest import (
     press,
     put,
     read,
-    says,
+    expect_text,
     sizes,
 )
 from tests.support.browser import Troubles, altered, go, look, requests
@@ -192,10 +192,10 @@ def test_replacing_a_file_by_upload_can_be_undone(
     choose(folder_page, "Files", local_file)
     answer(folder_page, "Replace")
     expect(stored(folder_page, 1)).to_be_visible()
-    says(folder_page, "Replaced a.txt.")
+    expect_text(folder_page, "Replaced a.txt.")
     assert (read(ada, f"{folder}/a.txt"), sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
     press(folder_page, "Undo")
-    says(folder_page, "Restored the previous version of a.txt.")
+    expect_text(folder_page, "Restored the previous version of a.txt.")
     assert read(ada, f"{folder}/a.txt") == b"theirs"
 
 
@@ -209,7 +209,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
 
     folder_page.route("**/blobs/commit", write)
     choose(folder_page, "Files", local_file)
-    says(uploads(folder_page), "Both versions are kept")
+    expect_text(uploads(folder_page), "Both versions are kept")
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
 
@@ -226,7 +226,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     )
     panel = uploads(folder_page)
     press(panel, "Pause uploads")
-    says(panel, "Paused.")
+    expect_text(panel, "Paused.")
     press(panel, "Cancel upload of b.bin")
     folder_page.unroute(SENDING)
     press(panel, "Resume uploads")
@@ -245,7 +245,7 @@ def test_upload_resumes_after_a_connection_failure(
 
     folder_page.route("**/blobs/**", line)
     choose(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
-    says(uploads(folder_page), "The upload will resume automatically.")
+    expect_text(uploads(folder_page), "The upload will resume automatically.")
     broken.clear()
     expect(stored(folder_page, 1)).to_be_visible()
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -262,7 +262,7 @@ def test_after_a_reload_only_the_rest_is_sent(
     folder_page.once("dialog", lambda dialog: dialog.accept())
     folder_page.reload()
     folder_page.unroute(SENDING)
-    says(panel, "film.bin did not finish uploading")
+    expect_text(panel, "film.bin did not finish uploading")
     look(folder_page, "files-unfinished")
     with requests(folder_page) as asked:
         with folder_page.expect_file_chooser() as chooser:
@@ -358,7 +358,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
     local_file.write_bytes(os.urandom(50))
     folder_page.route("**/blobs/check", save, times=1)
     choose(folder_page, "Files", local_file)
-    says(uploads(folder_page), "it was modified or removed")
+    expect_text(uploads(folder_page), "it was modified or removed")
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(

@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import choose_row_action, create_conflict, make_key, press, put, says, conflict_paths
+from tests.console.conftest import choose_row_action, create_conflict, make_key, press, put, expect_text, conflict_paths
 from tests.support.browser import Troubles, Window, go, look
 from tests.support.nodes import NodeProcess
 
@@ -42,7 +42,7 @@ def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("All files")
     links = page.get_by_role("navigation", name="Pages").get_by_role("link")
     expect(links).to_have_text(["Files", "History", re.compile("Conflicts"), "Access"])
-    says(page, "Ada's laptop")
+    expect_text(page, "Ada's laptop")
     look(page, "limited")
 
 

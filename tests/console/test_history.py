@@ -7,7 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, read, says
+from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, read, expect_text
 from tests.support.browser import audit, go, look
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
@@ -49,11 +49,11 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
         page.get_by_role("link", name="Download").first.click()
     assert saved.value.path().read_bytes() == b"Hedge, 14 m\nRoses\n"
     press(page, "Restore")
-    says(page, "Restored plan.md as it was")
+    expect_text(page, "Restored plan.md as it was")
     assert read(client, plan_path) == b"Hedge, 14 m\nRoses\n"
     expect(versions(page)).to_have_count(3)
     press(page, "Undo")
-    says(page, "Reverted plan.md.")
+    expect_text(page, "Reverted plan.md.")
     assert read(client, plan_path) == now
 
 
@@ -62,7 +62,7 @@ def test_undo_does_not_overwrite_a_later_change_by_someone_else(
 ) -> None:
     go(page, f"history{plan_path}")
     press(page, "Restore")
-    says(page, "Restored plan.md as it was")
+    expect_text(page, "Restored plan.md as it was")
     put(ada, plan_path, b"newer")
     press(page, "Undo")
     expect(page.get_by_role("alert")).to_contain_text("has been modified since")
@@ -110,10 +110,10 @@ def test_lost_file_is_found_by_partial_name_and_date(
     expect(page.get_by_role("link", name="Gardeners.txt", exact=True)).to_be_visible()
     audit(page, "history-question")
     missing.get_by_role("button", name="Restore garden.md").first.click()
-    says(page, "Restored garden.md as it was")
+    expect_text(page, "Restored garden.md as it was")
     assert read(client, plan_path) == now
     press(page, "Undo")
-    says(page, "Deleted garden.md again.")
+    expect_text(page, "Deleted garden.md again.")
     assert read(client, plan_path) is None
     missing.get_by_role("link", name="View garden.md").last.click()
     expect(page.get_by_role("region", name="File contents")).to_contain_text("Hedge, 14 m")
@@ -142,7 +142,7 @@ def test_folder_restore_is_previewed_applied_and_undone(
     assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (now, b"spade")
     assert read(client, f"{folder}/new/rubbish.txt") is None
     press(page, "Undo")
-    says(page, "the restore was undone")
+    expect_text(page, "the restore was undone")
     assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (b"spoiled", None)
     assert read(client, f"{folder}/new/rubbish.txt") == b"rubbish"
 
@@ -153,7 +153,7 @@ def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
     create_conflict(client, f"{folder}/plan.txt")
     go(page, f"files{folder}")
     choose_row_action(page, "plan.txt", "Delete")
-    says(page, "Deleted plan.txt.")
+    expect_text(page, "Deleted plan.txt.")
     press(page, "Undo")
     expect(page.get_by_role("link", name="plan.txt", exact=True)).to_be_visible()
     # The listing may show the file before the restore has finished.

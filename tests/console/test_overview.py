@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 from tests.console.conftest import (
     create_conflict,
     put,
-    says,
+    expect_text,
 )
 from tests.support.browser import (
     go,
@@ -30,7 +30,7 @@ def test_conflicts_are_counted_and_link_to_their_versions(
     create_conflict(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))
     expect(badge).to_contain_text("2 unresolved")
-    says(page, "2 files have conflicts to resolve")
+    expect_text(page, "2 files have conflicts to resolve")
     page.get_by_role("link", name="Compare the versions of second.txt").click()
     expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))
 
@@ -46,7 +46,7 @@ def test_page_is_small_and_preloads_all_its_scripts_and_styles(
         "Network.loadingFinished", lambda event: lengths.append(int(event["encodedDataLength"]))
     )
     sign_in(signed_out, node)
-    says(signed_out, "Files and folders")
+    expect_text(signed_out, "Files and folders")
     wait_until(lambda: signed_out.evaluate("document.readyState") == "complete")
     session.detach()
     assert sum(lengths) < MOST_BYTES

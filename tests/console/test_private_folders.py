@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, says, sizes
+from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, expect_text, sizes
 from tests.console.test_files_uploading import choose
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
@@ -119,7 +119,7 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     browser_errors.expect("404.*kdf.json")
     offered(folder_page, "diary")
     folder_page.get_by_role("menuitem", name="Delete").click()
-    says(folder_page, "Deleted diary.")
+    expect_text(folder_page, "Deleted diary.")
     assert sizes(client, folder).keys() == {"plain.txt"}
     press(folder_page, "Undo")
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
@@ -144,7 +144,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
     ).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
     press(page, "Undo")  # skipped files are not mistaken for someone else's change
-    says(page, "Reverted own.")
+    expect_text(page, "Reverted own.")
 
 
 @pytest.mark.usefixtures("no_conflicts")
@@ -154,9 +154,9 @@ def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
     create_conflict(client, f"{folder}/plain.txt")
     create_conflict(client, f"{folder}/diary.private/DDD")
     go(page, f"conflicts{folder}/diary.private/DDD")
-    says(page, "is private. Resolve this conflict with the aeorsync client")
+    expect_text(page, "is private. Resolve this conflict with the aeorsync client")
     expect(page.get_by_role("button", name="Keep")).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
-    says(page, "1 selected")  # the unencrypted file
+    expect_text(page, "1 selected")  # the unencrypted file
     expect(page.get_by_role("checkbox", name="Select DDD")).not_to_be_checked()
     look(page, "private-conflict")

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import press, put, says, sizes
+from tests.console.conftest import press, put, expect_text, sizes
 from tests.support.browser import Troubles, audit, go
 
 
@@ -35,7 +35,7 @@ def test_shared_folder_can_be_browsed_and_downloaded(
     audit(signed_out, "public-link-folder")
     signed_out.get_by_role("link", name="2026").click()
     signed_out.get_by_role("link", name="<b>bold & co.txt").click()
-    says(signed_out, "a name that looks like markup")
+    expect_text(signed_out, "a name that looks like markup")
     expect(signed_out.get_by_role("link", name="summer.svg")).to_be_visible()
     audit(signed_out, "public-link-file")
     with signed_out.expect_download() as begun:
@@ -58,7 +58,7 @@ def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
         lambda route: route.continue_() if route.request.is_navigation_request() else held.append(route),
     )
     signed_out.goto(url)
-    says(signed_out, "Loading…")
+    expect_text(signed_out, "Loading…")
     signed_out.goto(f"{url}/shopping.txt")
     expect(signed_out.get_by_role("button", name="Download")).to_be_visible()
 
@@ -73,10 +73,10 @@ def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
     with signed_out.expect_request(re.compile(r"after=\d")):
         signed_out.goto(share(folder))
     expect(signed_out.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
-    says(signed_out, "1,000 items so far")
+    expect_text(signed_out, "1,000 items so far")
     signed_out.get_by_label("Search by name").fill("999")
     held[0].continue_()
-    says(signed_out, "1,010 files")
+    expect_text(signed_out, "1,010 files")
     expect(signed_out.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
 
 
@@ -88,7 +88,7 @@ def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
     expect(signed_out).to_have_title("Shared files")
     signed_out.get_by_label("Password").fill("no")
     press(signed_out, "Open")
-    says(signed_out, "Incorrect password.")
+    expect_text(signed_out, "Incorrect password.")
     audit(signed_out, "public-link-password")
     signed_out.get_by_label("Password").fill("süß")
     press(signed_out, "Open")
@@ -105,7 +105,7 @@ def test_files_are_uploaded_through_an_upload_link(
     files = [{"name": "a.jpg", "mimeType": "image/jpeg", "buffer": text} for text in (b"1", b"2")]
     signed_out.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
     expect(signed_out.get_by_text("Uploaded", exact=True)).to_have_count(2)
-    says(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
+    expect_text(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
     audit(signed_out, "public-link-hand-in")
     assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
@@ -122,7 +122,7 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     asked.get_by_role("radio", name="Upload files").check()
     audit(page, "share-upload")
     press(asked, "Create and copy link")
-    says(page, "Anyone with the download link to")
+    expect_text(page, "Anyone with the download link to")
     audit(page, "share-upload-made")
 
 

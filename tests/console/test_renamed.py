@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import press, put, says
+from tests.console.conftest import press, put, expect_text
 from tests.support.browser import go
 
 
@@ -20,4 +20,4 @@ def test_a_rename_is_one_line_of_the_latest_changes_and_not_in_the_trash(
     go(page, "files/renaming")
     press(page, "Trash and versions")
     page.get_by_role("menuitem", name="Trash").click()
-    says(page, "No deleted files in this folder.")
+    expect_text(page, "No deleted files in this folder.")

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import choose_row_action, arrive, press, put, says
+from tests.console.conftest import choose_row_action, arrive, press, put, expect_text
 from tests.support.browser import Window, go
 from tests.support.nodes import NodeProcess, pair, wait_until
 
@@ -42,7 +42,7 @@ def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
     alter_responses(page, "**/sync/repair", lambda body: body["skipped"].append({"node_id": 7}))
     arrive(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
-    says(page, "1 node could not be contacted.")
+    expect_text(page, "1 node could not be contacted.")
     expect(page.get_by_text("No files are missing from this node.")).to_have_count(0)
 
 
@@ -51,7 +51,7 @@ def test_a_peer_with_another_tree_is_not_reported_as_identical(page: Page) -> No
     arrive(page, "cluster")
     page.get_by_role("button", name="More actions for").first.click()
     page.get_by_role("menuitem", name="Compare all files").click()
-    says(page, "but the two nodes still differ")
+    expect_text(page, "but the two nodes still differ")
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_undoing_a_deletion_reports_files_that_did_not_come_back(
     arrive(page, f"files{folder}")
     choose_row_action(page, "inner", "Delete")
     press(page, "Undo")
-    says(page, "Restored inner, except for 1 file not available on any reachable node.")
+    expect_text(page, "Restored inner, except for 1 file not available on any reachable node.")
 
 
 def test_undoing_a_restore_reports_files_that_did_not_come_back(
@@ -104,4 +104,4 @@ def test_undoing_a_restore_reports_files_that_did_not_come_back(
     expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     alter_responses(page, "**/versions/restore/**", leave_one_out)
     press(page, "Undo")
-    says(page, "Could not restore lost.txt.")
+    expect_text(page, "Could not restore lost.txt.")

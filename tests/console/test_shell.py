@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import press, put, says
+from tests.console.conftest import press, put, expect_text
 from tests.support.browser import PHONE, Troubles, audit, go, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -133,7 +133,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     expect(away).to_be_visible()
     signed_out.get_by_role("link", name="Cluster").click()
     killable_node.start()
-    says(signed_out, "Root hash")
+    expect_text(signed_out, "Root hash")
     go(signed_out, "cluster?add")
     address = signed_out.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")

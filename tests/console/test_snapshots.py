@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import choose_row_action, arrive, delete, press, put, says
+from tests.console.conftest import choose_row_action, arrive, delete, press, put, expect_text
 from tests.support.browser import audit, go
 
 
@@ -49,16 +49,16 @@ def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
     put(client, "/trip/new.txt", b"new")
     go(page, "snapshots")
     page.get_by_role("link", name="Changes since Monday").click()
-    says(page, "1 modified, 1 deleted and 1 new")
+    expect_text(page, "1 modified, 1 deleted and 1 new")
     audit(page, "snapshots-since")
     press(page, "Restore: plan.txt")
-    says(page, "Restored plan.txt.")
+    expect_text(page, "Restored plan.txt.")
     assert client.get("/files/trip/plan.txt").content == b"before"
     press(page, "Undo")
-    says(page, "Reverted plan.txt.")
+    expect_text(page, "Reverted plan.txt.")
     assert client.get("/files/trip/plan.txt").content == b"after"
     press(page, "Restore this folder: trip")
-    says(page, "No changes since this snapshot")
+    expect_text(page, "No changes since this snapshot")
     assert client.get("/files/trip/list.txt").content == b"before"
 
 
@@ -80,7 +80,7 @@ def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
     expect(page.get_by_role("heading", name="Automatic snapshots")).to_be_visible()
     expect(page.get_by_role("cell", name="Before a restore", exact=True)).to_be_visible()
     press(page, "Undo")
-    says(page, "The restore was undone.")
+    expect_text(page, "The restore was undone.")
     assert client.get("/files/trip/list.txt").status_code == 404
 
 
@@ -102,7 +102,7 @@ def test_undoing_a_restore_keeps_files_that_others_wrote_since(
     go(page, "snapshots")
     page.get_by_role("link", name="Changes since Saturday").click()
     press(page, "Restore this folder: trip")
-    says(page, "Restored trip.")
+    expect_text(page, "Restored trip.")
     put(client, "/trip/theirs.txt", b"of somebody else")
     press(page, "Undo")
     expect(

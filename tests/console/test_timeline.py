@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import choose_row_action, delete, press, put, read, says
+from tests.console.conftest import choose_row_action, delete, press, put, read, expect_text
 from tests.support.browser import audit, go
 
 
@@ -33,7 +33,7 @@ def test_damage_is_marked_previewed_and_undone(
     expect(page.get_by_role("listitem").filter(has_text="will be restored")).to_have_count(12)
     assert read(client, paths[0]) is None
     press(page, "Restore this state")
-    says(page, "Restored docs as it was")
+    expect_text(page, "Restored docs as it was")
     assert [read(client, path) for path in paths] == [path.encode() for path in paths]
     assert read(client, f"{paths[0]}.locked") is None
     page.get_by_role("link", name="Timeline").click()
@@ -76,4 +76,4 @@ def test_a_restore_that_leaves_a_file_out_says_so(
     result = {"changed": 1, "unknown": [f"{folder}/lost.txt"], "stays": 1, "before": None}
     page.route("**/versions/restore/**", lambda route: route.fulfill(json=result), times=1)
     press(page, "Restore this state")
-    says(page, "Partially restored: 1 change. Could not restore lost.txt.")
+    expect_text(page, "Partially restored: 1 change. Could not restore lost.txt.")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import create_conflict, put, says
+from tests.console.conftest import create_conflict, put, expect_text
 from tests.support.browser import Window, go, sign_in
 from tests.support.nodes import NodeProcess
 
@@ -96,5 +96,5 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
             page.keyboard.press("Escape")
             expect(opened).to_be_hidden()
     assert {place: words for place, words in left.items() if words} == {}
-    says(page, "6 штук")
+    expect_text(page, "6 штук")
     expect(page.locator("html")).to_have_attribute("lang", "ru")

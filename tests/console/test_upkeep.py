@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import arrive, press, says
+from tests.console.conftest import arrive, press, expect_text
 from tests.support.browser import audit, look, sign_in
 from tests.support.nodes import NodeProcess
 
@@ -51,7 +51,7 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     expect(people).to_have_value("0")
     page.get_by_role("combobox", name="Automatic snapshots").select_option("3")
     press(page.get_by_role("dialog"), "Delete older snapshots")
-    says(page, "Saved for all nodes.")
+    expect_text(page, "Saved for all nodes.")
     kept = client.get("/system/lifecycle").json()["snapshot_retention"]
     assert (kept["auto_months"], kept["manual_months"]) == (3, 0)
 
@@ -68,5 +68,5 @@ def test_schedule_uses_the_browser_time_zone(
         page.get_by_role("combobox", name="When").select_option("Mondays")
         page.get_by_label("Time", exact=True).fill("00:45")
         press(page.get_by_role("dialog"), "Add")
-        says(page, "Mondays at 00:45")
+        expect_text(page, "Mondays at 00:45")
     assert "45 21 * * 0" in [one["schedule"] for one in client.get("/system/cron").json()["items"]]
