@@ -156,7 +156,7 @@ def expect_text(within: Page | Locator, text: str) -> None:
     expect(within.get_by_text(text)).to_be_visible()
 
 
-def arrive(page: Page, place: str) -> None:
+def open_and_wait_for_focus(page: Page, place: str) -> None:
     """Open a page and wait until it has focus and can receive key presses."""
     browsers.go(page, place)
     expect(page.get_by_role("heading", level=1)).to_be_focused()

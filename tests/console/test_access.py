@@ -8,7 +8,7 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import (
     choose_row_action,
-    arrive,
+    open_and_wait_for_focus,
     press,
     expect_text,
 )
@@ -65,7 +65,7 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
 def test_key_is_created_by_keyboard_and_clicking_outside_does_not_close_dialogs(
     page: Page,
 ) -> None:
-    arrive(page, "access")
+    open_and_wait_for_focus(page, "access")
     page.get_by_role("button", name="New key").press("Enter")
     purpose = page.get_by_role("textbox", name="Key name")
     expect(purpose).to_be_focused()

@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.console.conftest import (
     choose_row_action,
-    arrive,
+    open_and_wait_for_focus,
     delete,
     press,
     put,
@@ -296,7 +296,7 @@ def test_overview_mentions_the_exclusions_of_a_filtered_peer(
 
 
 def test_comparing_nodes_reports_the_result(page: Page) -> None:
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
     expect_text(page, "Compared with 1 node. No files are missing from this node.")
 

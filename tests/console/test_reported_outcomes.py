@@ -9,7 +9,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import choose_row_action, arrive, press, put, expect_text
+from tests.console.conftest import choose_row_action, open_and_wait_for_focus, press, put, expect_text
 from tests.support.browser import Window, go
 from tests.support.nodes import NodeProcess, pair, wait_until
 
@@ -40,7 +40,7 @@ def alter_responses(page: Page, url: str, alter: Callable[[Any], object]) -> Non
 
 def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
     alter_responses(page, "**/sync/repair", lambda body: body["skipped"].append({"node_id": 7}))
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
     expect_text(page, "1 node could not be contacted.")
     expect(page.get_by_text("No files are missing from this node.")).to_have_count(0)
@@ -48,7 +48,7 @@ def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
 
 def test_a_peer_with_another_tree_is_not_reported_as_identical(page: Page) -> None:
     alter_responses(page, "**/sync/repair?*", lambda body: body["results"][0].update(equal=False))
-    arrive(page, "cluster")
+    open_and_wait_for_focus(page, "cluster")
     page.get_by_role("button", name="More actions for").first.click()
     page.get_by_role("menuitem", name="Compare all files").click()
     expect_text(page, "but the two nodes still differ")
@@ -71,7 +71,7 @@ def test_a_check_reports_all_damage_that_it_found(
     client.post("/system/tasks/verify").raise_for_status()
     wait_until(lambda: all(one["result"] for one in client.get("/system/tasks").json()["items"]))
     alter_responses(page, "**/system/tasks*", add_damage)
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     expect(page.get_by_text(text).first).to_be_visible()
     expect(page.get_by_text("No damage found")).to_have_count(0)
     expect(page.get_by_text("Healthy")).to_have_count(0)
@@ -82,7 +82,7 @@ def test_undoing_a_deletion_reports_files_that_did_not_come_back(
 ) -> None:
     put(client, f"{folder}/inner/a", b"a")
     alter_responses(page, "**/files/restore", lambda body: body.update(missing=["/inner/b"]))
-    arrive(page, f"files{folder}")
+    open_and_wait_for_focus(page, f"files{folder}")
     choose_row_action(page, "inner", "Delete")
     press(page, "Undo")
     expect_text(page, "Restored inner, except for 1 file not available on any reachable node.")

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import choose_row_action, arrive, delete, press, put, expect_text
+from tests.console.conftest import choose_row_action, open_and_wait_for_focus, delete, press, put, expect_text
 from tests.support.browser import audit, go
 
 
@@ -67,7 +67,7 @@ def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
 ) -> None:
     take(client, "Tuesday")
     delete(client, "/trip")
-    arrive(page, "snapshots")
+    open_and_wait_for_focus(page, "snapshots")
     page.get_by_role("button", name="More actions for Tuesday").focus()
     page.keyboard.press("Enter")
     for _ in range(2):
@@ -114,7 +114,7 @@ def test_undoing_a_restore_keeps_files_that_others_wrote_since(
 
 
 def test_snapshot_before_a_merge_has_a_readable_name(page: Page) -> None:
-    arrive(page, "snapshots")
+    open_and_wait_for_focus(page, "snapshots")
     named = """async (name) =>
         (await import("/console/js/parts/formatting.js")).snapshotDisplayName(name)"""
     assert page.evaluate(named, "auto-pre-join 2026-01-02 03:04:05.678") == "Before a merge"

@@ -3,13 +3,13 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import arrive, press, expect_text
+from tests.console.conftest import open_and_wait_for_focus, press, expect_text
 from tests.support.browser import audit, look, sign_in
 from tests.support.nodes import NodeProcess
 
 
 def test_page_shows_node_status_and_verifies_files(page: Page) -> None:
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     expect(page.get_by_role("heading", name="Snapshot retention")).to_be_visible()
     expect(page.get_by_text("Free", exact=False).first).to_be_visible()
     press(page, "Verify: Verify all files")
@@ -18,7 +18,7 @@ def test_page_shows_node_status_and_verifies_files(page: Page) -> None:
 
 
 def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     press(page, "Estimate: Free up space")
     dialog = page.get_by_role("dialog", name="Free up space")
     expect(dialog.get_by_role("status")).not_to_be_empty()
@@ -31,7 +31,7 @@ def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
 def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     page: Page, client: httpx.Client
 ) -> None:
-    arrive(page, "upkeep")
+    open_and_wait_for_focus(page, "upkeep")
     page.get_by_role("button", name="Add", exact=True).focus()
     page.keyboard.press("Enter")
     expect(page.get_by_role("dialog", name="Scheduled")).to_be_visible()
