@@ -124,7 +124,7 @@ def delete(client: httpx.Client, path: str) -> None:
     client.delete(f"/files{path}?recursive=true").raise_for_status()
 
 
-def sizes(client: httpx.Client, folder: str) -> dict[str, int]:
+def file_sizes(client: httpx.Client, folder: str) -> dict[str, int]:
     """Return the sizes of all files below a folder, keyed by relative path."""
     items = client.get(f"/files{folder}?depth=-1").raise_for_status().json()["items"]
     return {item["path"].removeprefix(f"{folder}/"): item["size"] for item in items}

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, expect_text, sizes, conflict_paths
+from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -78,11 +78,11 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
     opened(page)
     press(page, "Keep both files")
     none_is_left(page)
-    names = sizes(client, folder)
+    names = file_sizes(client, folder)
     assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS, BOBS))
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("heading", name="both.txt")).to_be_visible()
-    assert list(sizes(client, folder)) == ["both.txt"]
+    assert list(file_sizes(client, folder)) == ["both.txt"]
 
 
 def test_overlapping_changes_can_be_resolved_by_keyboard(

@@ -7,7 +7,7 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import choose_row_action, delete, press, put, expect_text, sizes
+from tests.console.conftest import choose_row_action, delete, press, put, expect_text, file_sizes
 from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
@@ -277,7 +277,7 @@ def test_range_selection_is_unaffected_by_files_inserted_before_it(
     expect_text(page, "4 selected")
     press(page, "Delete")
     expect_text(page, "Deleted 4 items.")
-    assert sorted(sizes(client, folder))[100:] == made[:2] + made[6:]
+    assert sorted(file_sizes(client, folder))[100:] == made[:2] + made[6:]
 
 
 def test_bulk_move_counts_failures_and_moves_the_other_files(
@@ -295,7 +295,7 @@ def test_bulk_move_counts_failures_and_moves_the_other_files(
     press(dialog, "Move here")
     expect_text(page, "Moved 25 items to goal.")
     expect(page.get_by_role("alert")).to_contain_text("Not completed: 5 of 30.")
-    assert sorted(sizes(client, f"{folder}/source")) == made[:5]
+    assert sorted(file_sizes(client, f"{folder}/source")) == made[:5]
 
 
 def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
@@ -309,7 +309,7 @@ def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
     press(page, "Stop")
     page.unroute_all()
     expect(page.get_by_role("alert")).to_contain_text("Not completed: 26 of 526.")
-    assert len(sizes(client, folder)) == 26
+    assert len(file_sizes(client, folder)) == 26
 
 
 def test_many_files_are_deleted_and_restored_in_few_requests(
@@ -321,11 +321,11 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
     with requests(page) as asked:
         page.get_by_role("button", name="Delete", exact=True).click()
         expect_text(page, "Deleted 510 items.")
-        assert sizes(client, folder) == {}
+        assert file_sizes(client, folder) == {}
         expect_text(page, "This folder is empty")
         press(page, "Undo")
         expect(page.get_by_text("510 items", exact=True)).to_be_visible()
-    assert sorted(sizes(client, folder)) == made
+    assert sorted(file_sizes(client, folder)) == made
     assert [one.method for one in asked if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
 
 

@@ -15,7 +15,7 @@ from tests.console.conftest import (
     press,
     put,
     expect_text,
-    sizes,
+    file_sizes,
 )
 from tests.support.browser import (
     Troubles,
@@ -59,7 +59,7 @@ def test_rename_rejects_an_existing_name_and_can_be_undone(
     expect(folder_page.get_by_role("link", name="z.txt")).to_be_visible()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="a.txt")).to_be_visible()
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
 
 
 def test_delete_key_acts_on_the_focused_file_after_rows_are_inserted(
@@ -71,7 +71,7 @@ def test_delete_key_acts_on_the_focused_file_after_rows_are_inserted(
     expect(folder_page.get_by_role("row").filter(has_text="b.txt")).to_be_focused()
     folder_page.keyboard.press("Delete")
     expect_text(folder_page, "Deleted b.txt.")
-    assert sizes(client, folder).keys() == {"aa.txt", *TREE} - {"b.txt"}
+    assert file_sizes(client, folder).keys() == {"aa.txt", *TREE} - {"b.txt"}
 
 
 def test_moving_several_files_can_be_undone(
@@ -85,11 +85,11 @@ def test_moving_several_files_can_be_undone(
     expect_text(dialog, f"{folder}/inner")
     press(dialog, "Move here")
     expect_text(folder_page, "Moved 2 items to inner.")
-    assert sizes(client, folder).keys() == {"inner/a.txt", "inner/b.txt", *TREE[2:]}
+    assert file_sizes(client, folder).keys() == {"inner/a.txt", "inner/b.txt", *TREE[2:]}
     expect(folder_page.get_by_role("link", name="b.txt")).to_be_hidden()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="b.txt")).to_be_visible()
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
 
 
 def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
@@ -99,7 +99,7 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="inner")).to_be_visible()
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
     choose_row_action(folder_page, "inner", "Delete")
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Trash and versions")
@@ -108,10 +108,10 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     look(folder_page, "files-deleted")
     press(folder_page, "Restore inner")
     expect_text(folder_page, "No deleted files in this folder.")
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
     press(folder_page.get_by_role("dialog"), "Undo")
     expect_text(folder_page, "folder with 2 files")
-    assert sizes(client, folder).keys() == {"a.txt", "b.txt"}
+    assert file_sizes(client, folder).keys() == {"a.txt", "b.txt"}
 
 
 def test_deletion_can_be_undone_once_after_a_reload(
@@ -122,7 +122,7 @@ def test_deletion_can_be_undone_once_after_a_reload(
     folder_page.reload()
     press(folder_page, "Undo")
     expect(folder_page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
     folder_page.reload()
     expect(folder_page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
     expect(folder_page.get_by_role("button", name="Undo")).to_be_hidden()
@@ -139,7 +139,7 @@ def test_context_menu_applies_to_the_whole_selection(
     folder_page.get_by_role("link", name="b.txt").click(button="right")
     folder_page.get_by_role("menuitem", name="Delete").click()
     expect_text(folder_page, "Deleted 2 items.")
-    assert sizes(client, folder).keys() == set(TREE[2:])
+    assert file_sizes(client, folder).keys() == set(TREE[2:])
 
 
 def test_dragging_a_file_onto_a_folder_moves_it(
@@ -148,7 +148,7 @@ def test_dragging_a_file_onto_a_folder_moves_it(
     name = folder_page.get_by_role("link", name="a.txt", exact=True)
     name.drag_to(folder_page.get_by_role("link", name="inner"))
     expect_text(folder_page, "Moved a.txt to inner.")
-    assert sizes(client, folder).keys() == {"inner/a.txt", *TREE[1:]}
+    assert file_sizes(client, folder).keys() == {"inner/a.txt", *TREE[1:]}
 
 
 def test_a_new_folder_is_opened(folder_page: Page, folder: str) -> None:
@@ -188,7 +188,7 @@ def test_folder_is_restored_from_a_snapshot(
     look(folder_page, "files-snapshot")
     choose_row_action(folder_page, "inner", "Restore")
     expect_text(folder_page, "Restored inner from the snapshot.")
-    assert sizes(client, folder).keys() == set(TREE)
+    assert file_sizes(client, folder).keys() == set(TREE)
     folder_page.get_by_role("link", name="Back to current files").click()
     expect(folder_page.get_by_role("link", name="inner")).to_be_visible()
 
@@ -234,7 +234,7 @@ def test_holding_the_delete_key_deletes_only_one_file(
         folder_page.keyboard.up("Delete")
         folder_page.evaluate("fetch('/console/session').then(() => {})")
     assert not [one for one in asked if one.method == "POST"]
-    assert "b.txt" in sizes(client, folder)
+    assert "b.txt" in file_sizes(client, folder)
 
 
 def test_rename_error_is_shown_even_after_its_dialog_was_closed(

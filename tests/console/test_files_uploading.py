@@ -13,7 +13,7 @@ from tests.console.conftest import (
     put,
     read,
     expect_text,
-    sizes,
+    file_sizes,
 )
 from tests.support.browser import Troubles, altered, go, look, requests
 from tests.support.nodes import wait_until
@@ -92,7 +92,7 @@ def test_upload_preserves_content_and_modification_time(
     reply = client.get(f"/files{folder}/film.bin")
     assert reply.content == film.read_bytes()
     assert reply.headers["X-AeorSync-Mtime"] == str(AT_MS)
-    assert sizes(client, folder) == {"film.bin": 9 * MIB, "empty.txt": 0}
+    assert file_sizes(client, folder) == {"film.bin": 9 * MIB, "empty.txt": 0}
 
 
 def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
@@ -105,7 +105,7 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
         expect(stored(folder_page, 1)).to_be_visible()
     assert any(one.url.endswith("/blobs/check") for one in asked)
     assert not any(SENDING.search(one.url) for one in asked)
-    assert sizes(client, folder) == {"film.bin": 2 * MIB}
+    assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
@@ -113,7 +113,7 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
 ) -> None:
     choose(folder_page, "Upload folder", local_folder)
     expect(stored(folder_page, 15)).to_be_visible()
-    assert set(sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
+    assert set(file_sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
     choose(folder_page, "Upload folder", local_folder)
     expect(
         uploads(folder_page).get_by_role("heading", name="15 files already up to date")
@@ -138,7 +138,7 @@ def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
     single = large(tmp_path / "single.txt", 10)
     drop(folder_page, local_folder, single)
     expect(stored(folder_page, 16)).to_be_visible()
-    assert len(sizes(client, folder)) == 16
+    assert len(file_sizes(client, folder)) == 16
     folder_page.get_by_role("link", name="Trip").click()
     expect(folder_page.get_by_role("link", name="nothing yet")).to_be_visible()
 
@@ -153,7 +153,7 @@ def test_file_dropped_on_a_folder_is_uploaded_into_it(
         onto=folder_page.get_by_role("link", name="inner"),
     )
     expect(stored(folder_page, 1)).to_be_visible()
-    assert sizes(client, folder) == {"inner/a.txt": 10}
+    assert file_sizes(client, folder) == {"inner/a.txt": 10}
 
 
 @pytest.fixture
@@ -175,13 +175,13 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
     choose(folder_page, "Files", local_file)
     answer(folder_page, "Skip")
     expect(uploads(folder_page)).to_be_hidden()
-    assert sizes(client, folder) == {"a.txt": 6}
+    assert file_sizes(client, folder) == {"a.txt": 6}
     second = local_file.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
     choose(folder_page, "Files", local_file, second)
     answer(folder_page, "Keep both")
     expect(stored(folder_page, 2)).to_be_visible()
-    found = {name: read(client, f"{folder}/{name}") for name in sizes(client, folder)}
+    found = {name: read(client, f"{folder}/{name}") for name in file_sizes(client, folder)}
     assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
 
 
@@ -193,7 +193,7 @@ def test_replacing_a_file_by_upload_can_be_undone(
     answer(folder_page, "Replace")
     expect(stored(folder_page, 1)).to_be_visible()
     expect_text(folder_page, "Replaced a.txt.")
-    assert (read(ada, f"{folder}/a.txt"), sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
+    assert (read(ada, f"{folder}/a.txt"), file_sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
     press(folder_page, "Undo")
     expect_text(folder_page, "Restored the previous version of a.txt.")
     assert read(ada, f"{folder}/a.txt") == b"theirs"
@@ -231,7 +231,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     folder_page.unroute(SENDING)
     press(panel, "Resume uploads")
     expect(stored(folder_page, 1)).to_be_visible()
-    assert sizes(client, folder) == {"film.bin": 2 * MIB}
+    assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_upload_resumes_after_a_connection_failure(
@@ -248,7 +248,7 @@ def test_upload_resumes_after_a_connection_failure(
     expect_text(uploads(folder_page), "The upload will resume automatically.")
     broken.clear()
     expect(stored(folder_page, 1)).to_be_visible()
-    assert sizes(client, folder) == {"film.bin": 2 * MIB}
+    assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
 def test_after_a_reload_only_the_rest_is_sent(
@@ -271,7 +271,7 @@ def test_after_a_reload_only_the_rest_is_sent(
         expect(stored(folder_page, 1)).to_be_visible()
     sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if SENDING.search(one.url)]
     assert 0 < sum(sent) < 3 * MIB
-    assert sizes(client, folder) == {"film.bin": 10 * MIB}
+    assert file_sizes(client, folder) == {"film.bin": 10 * MIB}
     folder_page.reload()
     expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
     expect(panel).to_be_hidden()
@@ -292,7 +292,7 @@ def test_rejected_file_does_not_block_other_uploads(
     expect(
         uploads(folder_page).get_by_role("heading", name="15 of 16 files uploaded")
     ).to_be_visible()
-    assert len(sizes(client, folder)) == 15
+    assert len(file_sizes(client, folder)) == 15
 
 
 def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, expect_text, sizes
+from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, expect_text, file_sizes
 from tests.console.test_files_uploading import choose
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
@@ -93,7 +93,7 @@ def test_upload_over_or_into_a_private_folder_is_refused(
     expect(
         folder_page.get_by_text(f"{folder}/diary is private and can be modified only")
     ).to_be_visible()
-    assert sizes(client, folder).keys() == TREE.keys()
+    assert file_sizes(client, folder).keys() == TREE.keys()
 
 
 def test_store_cannot_be_renamed_or_used_as_a_move_destination(
@@ -110,7 +110,7 @@ def test_store_cannot_be_renamed_or_used_as_a_move_destination(
     folder_page.get_by_label("New name").fill("other")
     folder_page.get_by_label("New name").press("Enter")
     expect(refused).to_be_visible()
-    assert sizes(client, folder).keys() == TREE.keys()
+    assert file_sizes(client, folder).keys() == TREE.keys()
 
 
 def test_marker_file_and_store_are_deleted_and_restored_together(
@@ -120,15 +120,15 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     offered(folder_page, "diary")
     folder_page.get_by_role("menuitem", name="Delete").click()
     expect_text(folder_page, "Deleted diary.")
-    assert sizes(client, folder).keys() == {"plain.txt"}
+    assert file_sizes(client, folder).keys() == {"plain.txt"}
     press(folder_page, "Undo")
-    wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
+    wait_until(lambda: file_sizes(client, folder).keys() == TREE.keys())
     choose_row_action(folder_page, "diary.private", "Delete")
-    wait_until(lambda: sizes(client, folder).keys() == {"plain.txt"})
+    wait_until(lambda: file_sizes(client, folder).keys() == {"plain.txt"})
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
     press(folder_page.get_by_role("dialog"), "Restore")
-    wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
+    wait_until(lambda: file_sizes(client, folder).keys() == TREE.keys())
 
 
 def test_snapshot_restore_reports_private_folders_as_unchanged(
@@ -142,7 +142,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
     expect(
         page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
     ).to_be_visible()
-    assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
+    assert file_sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
     press(page, "Undo")  # skipped files are not mistaken for someone else's change
     expect_text(page, "Reverted own.")
 

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import press, put, expect_text, sizes
+from tests.console.conftest import press, put, expect_text, file_sizes
 from tests.support.browser import Troubles, audit, go
 
 
@@ -107,7 +107,7 @@ def test_files_are_uploaded_through_an_upload_link(
     expect(signed_out.get_by_text("Uploaded", exact=True)).to_have_count(2)
     expect_text(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
     audit(signed_out, "public-link-hand-in")
-    assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
+    assert set(file_sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
 
 def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
