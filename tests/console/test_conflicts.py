@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS, BOBS, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
+from tests.console.conftest import ADAS_VERSION, BOBS, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -34,7 +34,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     audit(page, "conflict-combine")
     press(page, "Merge both")
     none_is_left(page)
-    assert read(client, f"{folder}/combine.txt") == ADAS.replace(b"water", b"water twice")
+    assert read(client, f"{folder}/combine.txt") == ADAS_VERSION.replace(b"water", b"water twice")
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     assert conflict_paths(client) == [f"{folder}/combine.txt"]
@@ -47,7 +47,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
     opened(page)
     press(page.get_by_role("region", name="Version:").last, "Keep")
     none_is_left(page)
-    assert read(client, f"{folder}/keep.txt") == ADAS
+    assert read(client, f"{folder}/keep.txt") == ADAS_VERSION
     expect(page.locator("#notices").get_by_role("button", name="Undo")).to_be_visible()
     page.reload()
     expect(page.get_by_role("heading", name="Recently resolved", level=2)).to_be_visible()
@@ -79,7 +79,7 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
     press(page, "Keep both files")
     none_is_left(page)
     names = file_sizes(client, folder)
-    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS, BOBS))
+    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS_VERSION, BOBS))
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("heading", name="both.txt")).to_be_visible()
     assert list(file_sizes(client, folder)) == ["both.txt"]
@@ -88,7 +88,7 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
 def test_overlapping_changes_can_be_resolved_by_keyboard(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    create_conflict(client, f"{folder}/choose.txt", ADAS, PLAN.replace(b"dig", b"sleep"))
+    create_conflict(client, f"{folder}/choose.txt", ADAS_VERSION, PLAN.replace(b"dig", b"sleep"))
     opened(page)
     combine = page.get_by_role("button", name="Merge both")
     expect(combine).to_be_disabled()
@@ -103,7 +103,7 @@ def test_overlapping_changes_can_be_resolved_by_keyboard(
     combine.focus()
     page.keyboard.press("Enter")
     none_is_left(page)
-    assert read(client, f"{folder}/choose.txt") == ADAS
+    assert read(client, f"{folder}/choose.txt") == ADAS_VERSION
 
 
 def test_phone_layout_shows_one_conflict_at_a_time(
@@ -124,13 +124,13 @@ def test_phone_layout_shows_one_conflict_at_a_time(
 
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
-    create_conflict(client, f"{folder}/three.txt", ADAS, BOBS, PLAN.replace(b"rest", b"harvest"))
+    create_conflict(client, f"{folder}/three.txt", ADAS_VERSION, BOBS, PLAN.replace(b"rest", b"harvest"))
     opened(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
     press(page, "Merge all 3")
     none_is_left(page)
-    everything = ADAS.replace(b"water", b"water twice").replace(b"rest", b"harvest")
+    everything = ADAS_VERSION.replace(b"water", b"water twice").replace(b"rest", b"harvest")
     assert read(client, f"{folder}/three.txt") == everything
 
 
@@ -138,7 +138,7 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     seen = put(client, f"{folder}/gone.txt", PLAN)
-    put(client, f"{folder}/gone.txt", ADAS)
+    put(client, f"{folder}/gone.txt", ADAS_VERSION)
     client.delete(f"/files{folder}/gone.txt", headers={"X-AeorSync-Base": seen}).raise_for_status()
     opened(page)
     expect_text(page, "deleted in one place and modified")
@@ -194,7 +194,7 @@ def test_conflict_resolved_by_someone_else_shows_a_notice(
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
     expect_text(page, "Someone else has already resolved this conflict")
-    assert read(client, f"{folder}/slow.txt") == ADAS
+    assert read(client, f"{folder}/slow.txt") == ADAS_VERSION
 
 
 def test_markup_in_file_names_and_contents_is_shown_as_text(
@@ -213,7 +213,7 @@ def test_each_version_shows_its_author_and_node(
     page: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     base = {"X-AeorSync-Base": put(client, f"{folder}/team.txt", PLAN)}
-    for name, text in (("ada", ADAS), ("bob", BOBS)):
+    for name, text in (("ada", ADAS_VERSION), ("bob", BOBS)):
         rules = [{"**": "crudl---"}]
         user = client.post("/system/users", json={"username": name, "rules": rules}).json()
         key = client.post("/auth/keys", json={"user_id": user["user_id"]}).json()["key"]
@@ -225,7 +225,7 @@ def test_each_version_shows_its_author_and_node(
     expect(page.get_by_role("region", name="Version: ada")).to_contain_text(f"on {named}")
     press(page, "Keep this: ada")
     expect(page.get_by_text("Kept ada's version of team.txt.").first).to_be_visible()
-    assert read(client, f"{folder}/team.txt") == ADAS
+    assert read(client, f"{folder}/team.txt") == ADAS_VERSION
 
 
 def test_version_heading_is_wide_enough_in_a_medium_window(
