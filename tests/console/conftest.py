@@ -28,7 +28,7 @@ FILES = {
 
 PLAN = b"Monday: dig\nTuesday: plant\nWednesday: water\nThursday: rest\n"
 ADAS_VERSION = PLAN.replace(b"dig", b"dig deep")
-BOBS = PLAN.replace(b"water", b"water twice")
+BOBS_VERSION = PLAN.replace(b"water", b"water twice")
 
 _NUMBERS = count()
 
@@ -133,7 +133,7 @@ def file_sizes(client: httpx.Client, folder: str) -> dict[str, int]:
 def create_conflict(client: httpx.Client, path: str, *texts: bytes, base: bytes | None = PLAN) -> None:
     """Create a conflict by writing concurrent versions. The last one is current."""
     seen = '""' if base is None else put(client, path, base)
-    for text in texts or (ADAS_VERSION, BOBS):
+    for text in texts or (ADAS_VERSION, BOBS_VERSION):
         put(client, path, text, **{"X-AeorSync-Base": seen})
 
 

@@ -6,7 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS_VERSION, BOBS, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
+from tests.console.conftest import ADAS_VERSION, BOBS_VERSION, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -54,7 +54,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
     press(page, "Undo")
     expect(page.get_by_role("heading", name="keep.txt")).to_be_visible()
     assert conflict_paths(client) == [f"{folder}/keep.txt"]
-    assert read(client, f"{folder}/keep.txt") == BOBS
+    assert read(client, f"{folder}/keep.txt") == BOBS_VERSION
 
 
 def test_versions_are_labeled_with_user_and_key_name(
@@ -79,7 +79,7 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
     press(page, "Keep both files")
     none_is_left(page)
     names = file_sizes(client, folder)
-    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS_VERSION, BOBS))
+    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS_VERSION, BOBS_VERSION))
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("heading", name="both.txt")).to_be_visible()
     assert list(file_sizes(client, folder)) == ["both.txt"]
@@ -124,7 +124,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
 
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
-    create_conflict(client, f"{folder}/three.txt", ADAS_VERSION, BOBS, PLAN.replace(b"rest", b"harvest"))
+    create_conflict(client, f"{folder}/three.txt", ADAS_VERSION, BOBS_VERSION, PLAN.replace(b"rest", b"harvest"))
     opened(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
@@ -213,7 +213,7 @@ def test_each_version_shows_its_author_and_node(
     page: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     base = {"X-AeorSync-Base": put(client, f"{folder}/team.txt", PLAN)}
-    for name, text in (("ada", ADAS_VERSION), ("bob", BOBS)):
+    for name, text in (("ada", ADAS_VERSION), ("bob", BOBS_VERSION)):
         rules = [{"**": "crudl---"}]
         user = client.post("/system/users", json={"username": name, "rules": rules}).json()
         key = client.post("/auth/keys", json={"user_id": user["user_id"]}).json()["key"]
