@@ -75,7 +75,7 @@ def cluster(page: Page) -> Page:
     return page
 
 
-def pretend(page: Page, change: Callable[[dict[str, Any]], None]) -> None:
+def open_with_modified_status(page: Page, change: Callable[[dict[str, Any]], None]) -> None:
     """Open the page with a modified status response, for states that take hours to reach."""
 
     def answer(route: Route) -> None:
@@ -193,7 +193,7 @@ def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
         reason = "its clock is 180.0 s ahead of ours, more than 30 s; check NTP on both"
         told["peers"][0] |= {"state": "honeymoon", "reason": reason, "clock_offset_ms": 180_000}
 
-    pretend(page, change)
+    open_with_modified_status(page, change)
     advice = re.compile("Its clock is 3 min ahead. Set the time on both machines")
     expect(page.get_by_text(advice).first).to_be_visible()
     look(page, "cluster-clocks")
@@ -204,7 +204,7 @@ def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
 def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
     stands: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
     stands |= {"presence": "suspected"}
-    pretend(page, lambda told: told["peers"][0].update(stands))
+    open_with_modified_status(page, lambda told: told["peers"][0].update(stands))
     expect(
         page.get_by_text("Last seen 3 min ago. The node may just be slow.").first
     ).to_be_visible()
@@ -219,7 +219,7 @@ def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
 
 def test_node_that_was_offline_asks_whether_to_keep_deleted_files(page: Page) -> None:
     absence = {"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
-    pretend(page, lambda told: told.update(absence=absence))
+    open_with_modified_status(page, lambda told: told.update(absence=absence))
     press(page, "Review")
     dialog = page.get_by_role("dialog", name="Deleted while this node was offline")
     expect_text(dialog, "/<i>.txt")
@@ -246,7 +246,7 @@ def test_running_sync_shows_its_progress(page: Page) -> None:
         "path": "/Photos/2026/<b>.jpg",
         "started_at": int(time.time() * 1000) - 10_000,
     }
-    pretend(page, lambda told: told["peers"][0].update(progress=running))
+    open_with_modified_status(page, lambda told: told["peers"][0].update(progress=running))
     bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
     expect_text(page, "1,200 of 5,000 files")
