@@ -62,7 +62,7 @@ def peer(node: NodeProcess, second: NodeProcess, client: httpx.Client) -> str:
     link = f"/sync/peers/{second.node_id}"
     usual = {"enabled": True, "sync_paths": None, "excludes": None, "bandwidth_limit": 0}
     client.patch(link, json={"label": "Workshop", **usual}).raise_for_status()
-    for policy in policies(client):
+    for policy in fetch_policies(client):
         client.delete("/sync/policies", params={"path": policy["path"]}).raise_for_status()
     wait_until(lambda: is_active(node))
     return link
@@ -319,7 +319,7 @@ def test_file_and_folder_with_the_same_name_can_both_be_kept(
     assert read(client, "/contact/inside.txt") == b"in a folder"
 
 
-def policies(client: httpx.Client) -> list[dict[str, Any]]:
+def fetch_policies(client: httpx.Client) -> list[dict[str, Any]]:
     return client.get("/sync/policies").json()["items"]
 
 
@@ -346,7 +346,7 @@ def test_folder_policy_is_validated_created_and_removed(
     audit(page, "cluster-rules")
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
-    [made] = policies(client)
+    [made] = fetch_policies(client)
     assert (made["path"], made["conflicts"], made["consistency"]) == ("/Photos/**", "newest", None)
     assert len(made["writers"]) == 1
     assert made["writers"][0] in {node.node_id, second.node_id}
@@ -356,7 +356,7 @@ def test_folder_policy_is_validated_created_and_removed(
     choose_row_action(page, "/Photos", "Remove")
     press(page.get_by_role("dialog"), "Remove")
     expect_text(page, "No policies. All folders are writable on every node")
-    assert policies(client) == []
+    assert fetch_policies(client) == []
 
 
 def test_folder_policy_can_limit_the_number_of_copies(
@@ -373,7 +373,7 @@ def test_folder_policy_can_limit_the_number_of_copies(
     press(dialog, "Save")
     expect(table).to_contain_text("All nodes")
     expect(table).to_contain_text("if its disk breaks, the file is lost")
-    assert policies(client)[0]["copies"] == 1
+    assert fetch_policies(client)[0]["copies"] == 1
 
 
 def test_node_role_can_be_set_to_reject_local_writes(
