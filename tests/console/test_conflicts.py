@@ -13,7 +13,7 @@ from tests.support.nodes import NodeProcess
 pytestmark = pytest.mark.usefixtures("no_conflicts")
 
 
-def opened(page: Page, path: str = "") -> None:
+def open_conflicts(page: Page, path: str = "") -> None:
     """Open the conflict list, or the conflict at a path."""
     go(page, f"conflicts{path}")
     title = page.get_by_role("heading", level=1)
@@ -28,7 +28,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/combine.txt")
-    opened(page)
+    open_conflicts(page)
     expect_text(page, "The changes do not overlap")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit(page, "conflict-combine")
@@ -44,7 +44,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/keep.txt")
-    opened(page)
+    open_conflicts(page)
     press(page.get_by_role("region", name="Version:").last, "Keep")
     none_is_left(page)
     assert read(client, f"{folder}/keep.txt") == ADAS_VERSION
@@ -68,14 +68,14 @@ def test_versions_are_labeled_with_user_and_key_name(
             key = client.post("/auth/keys/admin", json=asked).raise_for_status().json()["api_key"]
             fields = {"X-AeorSync-Base": '""', "Authorization": f"Bearer {key}"}
             put(client, f"{folder}/people.txt", label.encode(), **fields)
-    opened(page)
+    open_conflicts(page)
     for name in ("cleo on desk", "cleo on laptop", "dan on phone"):
         expect(page.get_by_role("region", name=f"Version: {name}")).to_be_visible()
 
 
 def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, folder: str) -> None:
     create_conflict(client, f"{folder}/both.txt")
-    opened(page)
+    open_conflicts(page)
     press(page, "Keep both files")
     none_is_left(page)
     names = file_sizes(client, folder)
@@ -89,7 +89,7 @@ def test_overlapping_changes_can_be_resolved_by_keyboard(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/choose.txt", ADAS_VERSION, PLAN.replace(b"dig", b"sleep"))
-    opened(page)
+    open_conflicts(page)
     combine = page.get_by_role("button", name="Merge both")
     expect(combine).to_be_disabled()
     audit(page, "conflict-choose")
@@ -112,7 +112,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
     for name in (f"{folder}/first.txt", f"{folder}/second.txt"):
         create_conflict(client, name)
     page.set_viewport_size(PHONE)
-    opened(page)
+    open_conflicts(page)
     page.get_by_role("link", name="first.txt").click()
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     audit(page, "conflict-phone")
@@ -125,7 +125,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
     create_conflict(client, f"{folder}/three.txt", ADAS_VERSION, BOBS_VERSION, PLAN.replace(b"rest", b"harvest"))
-    opened(page)
+    open_conflicts(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
     press(page, "Merge all 3")
@@ -140,7 +140,7 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     seen = put(client, f"{folder}/gone.txt", PLAN)
     put(client, f"{folder}/gone.txt", ADAS_VERSION)
     client.delete(f"/files{folder}/gone.txt", headers={"X-AeorSync-Base": seen}).raise_for_status()
-    opened(page)
+    open_conflicts(page)
     expect_text(page, "deleted in one place and modified")
     expect(page.locator("mark", has_text="deep")).to_be_visible()
     look(page, "conflict-deletion")
@@ -155,7 +155,7 @@ def test_images_are_compared_side_by_side_or_overlaid(
     svg = b'<svg xmlns="http://www.w3.org/2000/svg" width="60" height="40">%b</svg>'
     square, circle = b'<rect width="40" height="40"/>', b'<circle cx="20" cy="20" r="20"/>'
     create_conflict(client, f"{folder}/logo.svg", svg % square, svg % circle, base=None)
-    opened(page)
+    open_conflicts(page)
     expect(page.get_by_role("img", name="logo.svg")).to_have_count(2)
     expect(page.get_by_text(re.compile("60 . 40"))).to_have_count(2)
     page.get_by_role("radio", name="Overlay").check()
@@ -172,7 +172,7 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
     paths = [f"{folder}/{name}" for name in ("many/a.txt", "many/b.txt", "other/c.txt")]
     for path in paths:
         create_conflict(client, path)
-    opened(page)
+    open_conflicts(page)
     page.get_by_role("combobox", name="Folder").select_option(f"{folder}/many")
     expect(page.get_by_role("checkbox", name="Select c.txt")).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
@@ -190,7 +190,7 @@ def test_conflict_resolved_by_someone_else_shows_a_notice(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/slow.txt")
-    opened(page)
+    open_conflicts(page)
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
     expect_text(page, "Someone else has already resolved this conflict")
@@ -202,7 +202,7 @@ def test_markup_in_file_names_and_contents_is_shown_as_text(
 ) -> None:
     name, text = "<img src=x onerror=alert(1)>.txt", b"<script>alert(%d)</script>\n"
     create_conflict(client, f"{folder}/{name}", text % 1, text % 2, base=text % 3)
-    opened(page)
+    open_conflicts(page)
     expect(page.get_by_role("heading", name=name)).to_be_visible()
     expect(page.get_by_text("<script>alert(", exact=False).first).to_be_visible()
     press(page, "Keep both files")
@@ -220,7 +220,7 @@ def test_each_version_shows_its_author_and_node(
         with node.client(key) as theirs:
             put(theirs, f"{folder}/team.txt", text, **base)
     named = client.get("/sync/status").json()["name"]
-    opened(page)
+    open_conflicts(page)
     expect_text(page, "bob and ada modified this file at the same time.")
     expect(page.get_by_role("region", name="Version: ada")).to_contain_text(f"on {named}")
     press(page, "Keep this: ada")
@@ -233,7 +233,7 @@ def test_version_heading_is_wide_enough_in_a_medium_window(
 ) -> None:
     create_conflict(client, f"{folder}/plan.txt")
     page.set_viewport_size({"width": 1200, "height": 800})
-    opened(page, f"{folder}/plan.txt")
+    open_conflicts(page, f"{folder}/plan.txt")
     box = page.get_by_role("heading", name="current").bounding_box()
     assert box is not None
     assert box["width"] > 200
@@ -245,7 +245,7 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     browser_errors.expect("412")
     for name in ("a.txt", "b.txt"):
         create_conflict(client, f"{folder}/{name}")
-    opened(page)
+    open_conflicts(page)
     page.get_by_role("checkbox", name="Select all").check()
     press(page, "Resolve…")
     create_conflict(client, f"{folder}/b.txt", b"a third one", base=None)
@@ -259,6 +259,6 @@ def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_conflict(client, f"{folder}/letter\u202etxt.exe")
-    opened(page)
+    open_conflicts(page)
     expect(page.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()
     assert "\u202e" not in page.locator("body").inner_text()
