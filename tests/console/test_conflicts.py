@@ -20,7 +20,7 @@ def open_conflicts(page: Page, path: str = "") -> None:
     expect(title).to_have_text(re.compile("^Conflicts$|conflicting versions$"))
 
 
-def none_is_left(page: Page) -> None:
+def expect_no_conflicts(page: Page) -> None:
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
 
 
@@ -33,7 +33,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit(page, "conflict-combine")
     press(page, "Merge both")
-    none_is_left(page)
+    expect_no_conflicts(page)
     assert read(client, f"{folder}/combine.txt") == ADAS_VERSION.replace(b"water", b"water twice")
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
@@ -46,7 +46,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
     create_conflict(client, f"{folder}/keep.txt")
     open_conflicts(page)
     press(page.get_by_role("region", name="Version:").last, "Keep")
-    none_is_left(page)
+    expect_no_conflicts(page)
     assert read(client, f"{folder}/keep.txt") == ADAS_VERSION
     expect(page.locator("#notices").get_by_role("button", name="Undo")).to_be_visible()
     page.reload()
@@ -77,7 +77,7 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
     create_conflict(client, f"{folder}/both.txt")
     open_conflicts(page)
     press(page, "Keep both files")
-    none_is_left(page)
+    expect_no_conflicts(page)
     names = file_sizes(client, folder)
     assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS_VERSION, BOBS_VERSION))
     press(page.locator("#notices"), "Undo")
@@ -102,7 +102,7 @@ def test_overlapping_changes_can_be_resolved_by_keyboard(
     expect(combine).to_be_enabled()
     combine.focus()
     page.keyboard.press("Enter")
-    none_is_left(page)
+    expect_no_conflicts(page)
     assert read(client, f"{folder}/choose.txt") == ADAS_VERSION
 
 
@@ -129,7 +129,7 @@ def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: 
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
     press(page, "Merge all 3")
-    none_is_left(page)
+    expect_no_conflicts(page)
     everything = ADAS_VERSION.replace(b"water", b"water twice").replace(b"rest", b"harvest")
     assert read(client, f"{folder}/three.txt") == everything
 
@@ -145,7 +145,7 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     expect(page.locator("mark", has_text="deep")).to_be_visible()
     look(page, "conflict-deletion")
     press(page, "Delete file")
-    none_is_left(page)
+    expect_no_conflicts(page)
     assert client.head(f"/files{folder}/gone.txt").status_code == 404
 
 
@@ -206,7 +206,7 @@ def test_markup_in_file_names_and_contents_is_shown_as_text(
     expect(page.get_by_role("heading", name=name)).to_be_visible()
     expect(page.get_by_text("<script>alert(", exact=False).first).to_be_visible()
     press(page, "Keep both files")
-    none_is_left(page)
+    expect_no_conflicts(page)
 
 
 def test_each_version_shows_its_author_and_node(
