@@ -15,7 +15,7 @@ COMBINE = """async ([base, left, right]) => {
 }"""
 
 
-def combine(page: Page, base: bytes, left: bytes, right: bytes) -> bytes | None:
+def merge_in_browser(page: Page, base: bytes, left: bytes, right: bytes) -> bytes | None:
     """Merge two versions as the page does. Return None if the user must choose."""
     found = page.evaluate(COMBINE, [list(text) for text in (base, left, right)])
     return None if found is None else bytes(found)
@@ -34,29 +34,29 @@ def test_merge_preserves_encoding_and_line_endings(page: Page, charset: str) -> 
             text(*changed, end=end, last=last).encode(charset)
             for changed in ((), (0,), (3,), (0, 3))
         )
-        assert combine(page, base, left, right) == both
+        assert merge_in_browser(page, base, left, right) == both
 
 
 def test_merge_keeps_an_encoding_and_line_ending_change_made_on_one_side(page: Page) -> None:
     base = text().encode()
     windows = text(0, end="\r\n").encode("utf-8-sig")
     both = text(0, 3, end="\r\n").encode("utf-8-sig")
-    assert combine(page, base, windows, text(3).encode()) == both
-    assert combine(page, base, text(3).encode(), windows) == both
+    assert merge_in_browser(page, base, windows, text(3).encode()) == both
+    assert merge_in_browser(page, base, text(3).encode(), windows) == both
 
 
 def test_merge_preserves_mixed_line_endings(page: Page) -> None:
     base = b"a\nb\r\nc\nd\n"
-    assert combine(page, base, b"A\nb\r\nc\nd\n", b"a\nb\r\nc\nD\n") == b"A\nb\r\nc\nD\n"
+    assert merge_in_browser(page, base, b"A\nb\r\nc\nd\n", b"a\nb\r\nc\nD\n") == b"A\nb\r\nc\nD\n"
 
 
 def test_changes_to_adjacent_lines_are_merged(page: Page) -> None:
-    assert combine(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") == b"A\nB\n"
+    assert merge_in_browser(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") == b"A\nB\n"
 
 
 def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically(
     page: Page,
 ) -> None:
-    assert combine(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
+    assert merge_in_browser(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
     old, new = text(0).encode("cp1252"), text(3).encode()
-    assert combine(page, text().encode("cp1252"), old, new) is None
+    assert merge_in_browser(page, text().encode("cp1252"), old, new) is None
