@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page
 
 LINES = ["Größe; Preis", "Lavendel; 2,90", "Salbei; 3,20", "Minze; 1,10"]
-COMBINE = """async ([base, left, right]) => {
+MERGE_SCRIPT = """async ([base, left, right]) => {
   const { bytesToText, textToBytes } = await import("/console/js/conflicts/encodings.js");
   const { mergeAll } = await import("/console/js/conflicts/merge.js");
   const read = (bytes) => bytesToText(Uint8Array.from(bytes));
@@ -17,7 +17,7 @@ COMBINE = """async ([base, left, right]) => {
 
 def merge_in_browser(page: Page, base: bytes, left: bytes, right: bytes) -> bytes | None:
     """Merge two versions as the page does. Return None if the user must choose."""
-    found = page.evaluate(COMBINE, [list(text) for text in (base, left, right)])
+    found = page.evaluate(MERGE_SCRIPT, [list(text) for text in (base, left, right)])
     return None if found is None else bytes(found)
 
 
