@@ -21,7 +21,7 @@ def merge_in_browser(page: Page, base: bytes, left: bytes, right: bytes) -> byte
     return None if found is None else bytes(found)
 
 
-def text(*changed: int, end: str = "\n", last: bool = True) -> str:
+def sample_text(*changed: int, end: str = "\n", last: bool = True) -> str:
     """Return the sample text with the given lines changed."""
     lines = [line + "!" * (at in changed) for at, line in enumerate(LINES)]
     return end.join(lines) + end * last
@@ -31,18 +31,18 @@ def text(*changed: int, end: str = "\n", last: bool = True) -> str:
 def test_merge_preserves_encoding_and_line_endings(page: Page, charset: str) -> None:
     for end, last in product(("\n", "\r\n", "\r"), (True, False)):
         base, left, right, both = (
-            text(*changed, end=end, last=last).encode(charset)
+            sample_text(*changed, end=end, last=last).encode(charset)
             for changed in ((), (0,), (3,), (0, 3))
         )
         assert merge_in_browser(page, base, left, right) == both
 
 
 def test_merge_keeps_an_encoding_and_line_ending_change_made_on_one_side(page: Page) -> None:
-    base = text().encode()
-    windows = text(0, end="\r\n").encode("utf-8-sig")
-    both = text(0, 3, end="\r\n").encode("utf-8-sig")
-    assert merge_in_browser(page, base, windows, text(3).encode()) == both
-    assert merge_in_browser(page, base, text(3).encode(), windows) == both
+    base = sample_text().encode()
+    windows = sample_text(0, end="\r\n").encode("utf-8-sig")
+    both = sample_text(0, 3, end="\r\n").encode("utf-8-sig")
+    assert merge_in_browser(page, base, windows, sample_text(3).encode()) == both
+    assert merge_in_browser(page, base, sample_text(3).encode(), windows) == both
 
 
 def test_merge_preserves_mixed_line_endings(page: Page) -> None:
@@ -58,5 +58,5 @@ def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically
     page: Page,
 ) -> None:
     assert merge_in_browser(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
-    old, new = text(0).encode("cp1252"), text(3).encode()
-    assert merge_in_browser(page, text().encode("cp1252"), old, new) is None
+    old, new = sample_text(0).encode("cp1252"), sample_text(3).encode()
+    assert merge_in_browser(page, sample_text().encode("cp1252"), old, new) is None
