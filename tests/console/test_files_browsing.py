@@ -15,7 +15,7 @@ ROW = 44
 """Row height in pixels."""
 
 
-def fill(client: httpx.Client, folder: str, count: int, stem: str = "page") -> list[str]:
+def create_files(client: httpx.Client, folder: str, count: int, stem: str = "page") -> list[str]:
     """Create many files. Later names are older, and every fifth file is larger."""
     names = [f"{stem}-{number:04}.txt" for number in range(count)]
     chunk = blake3(b"chunk:x").hexdigest()
@@ -39,7 +39,7 @@ def names(node: NodeProcess) -> list[str]:
     The console fetches 500 rows per request.
     """
     with node.client() as root:
-        return fill(root, "/archive", 1600, "scan")
+        return create_files(root, "/archive", 1600, "scan")
 
 
 @pytest.fixture
@@ -264,12 +264,12 @@ def test_select_all_selects_every_search_result(page: Page, names: list[str]) ->
 def test_range_selection_is_unaffected_by_files_inserted_before_it(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    made = fill(client, folder, 510)
+    made = create_files(client, folder, 510)
     visit(page, folder, 510)
     page.get_by_label("Select page-0002.txt").check()
 
     def intrude(route: Route) -> None:
-        fill(client, folder, 100, "a")
+        create_files(client, folder, 100, "a")
         route.continue_()
 
     page.route(f"**/files{folder}/?*offset=0&limit=*", intrude)
@@ -283,8 +283,8 @@ def test_range_selection_is_unaffected_by_files_inserted_before_it(
 def test_bulk_move_counts_failures_and_moves_the_other_files(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    made = fill(client, f"{folder}/source", 30)
-    fill(client, f"{folder}/goal", 5)
+    made = create_files(client, f"{folder}/source", 30)
+    create_files(client, f"{folder}/goal", 5)
     visit(page, f"{folder}/source", 30)
     page.get_by_label("Select all").click()
     press(page, "Move")
@@ -301,7 +301,7 @@ def test_bulk_move_counts_failures_and_moves_the_other_files(
 def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    fill(client, folder, 526)
+    create_files(client, folder, 526)
     visit(page, folder, 526)
     page.route("**/files/batch", lambda _: None)
     page.get_by_label("Select all").click()
@@ -315,7 +315,7 @@ def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
 def test_many_files_are_deleted_and_restored_in_few_requests(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    made = fill(client, folder, 510)
+    made = create_files(client, folder, 510)
     visit(page, folder, 510)
     page.get_by_label("Select all").click()
     with requests(page) as asked:
@@ -348,7 +348,7 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
 ) -> None:
     browser_errors.expect("404")
     inner = f"{folder}/outer/inner"
-    fill(client, inner, count)
+    create_files(client, inner, count)
     visit(page, inner, count)
     delete(client, inner)
     gone = page.get_by_role("heading", name="Folder not found")
