@@ -11,7 +11,7 @@ from tests.console.conftest import choose_row_action, delete, press, put, expect
 from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
-ROW = 44
+ROW_HEIGHT = 44
 """Row height in pixels."""
 
 
@@ -59,7 +59,7 @@ def visit(page: Page, folder: str, count: int) -> None:
 
 
 def scroll(page: Page, row: int) -> None:
-    page.get_by_role("grid").evaluate(f"grid => grid.scrollTop = {(row - 3) * ROW}")
+    page.get_by_role("grid").evaluate(f"grid => grid.scrollTop = {(row - 3) * ROW_HEIGHT}")
 
 
 def downloaded(page: Page) -> list[str]:
