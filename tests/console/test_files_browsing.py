@@ -52,7 +52,7 @@ def large_folder(page: Page, names: list[str]) -> Page:
     return page
 
 
-def visit(page: Page, folder: str, count: int) -> None:
+def open_folder(page: Page, folder: str, count: int) -> None:
     go(page, f"files{folder}")
     expect_text(page, f"{count} items")
     expect(page.get_by_role("link", name="page-0000.txt")).to_be_visible()
@@ -265,7 +265,7 @@ def test_range_selection_is_unaffected_by_files_inserted_before_it(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     made = create_files(client, folder, 510)
-    visit(page, folder, 510)
+    open_folder(page, folder, 510)
     page.get_by_label("Select page-0002.txt").check()
 
     def intrude(route: Route) -> None:
@@ -285,7 +285,7 @@ def test_bulk_move_counts_failures_and_moves_the_other_files(
 ) -> None:
     made = create_files(client, f"{folder}/source", 30)
     create_files(client, f"{folder}/goal", 5)
-    visit(page, f"{folder}/source", 30)
+    open_folder(page, f"{folder}/source", 30)
     page.get_by_label("Select all").click()
     press(page, "Move")
     dialog = page.get_by_role("dialog", name="Move 30 items")
@@ -302,7 +302,7 @@ def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     create_files(client, folder, 526)
-    visit(page, folder, 526)
+    open_folder(page, folder, 526)
     page.route("**/files/batch", lambda _: None)
     page.get_by_label("Select all").click()
     press(page, "Delete")
@@ -316,7 +316,7 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     made = create_files(client, folder, 510)
-    visit(page, folder, 510)
+    open_folder(page, folder, 510)
     page.get_by_label("Select all").click()
     with requests(page) as asked:
         page.get_by_role("button", name="Delete", exact=True).click()
@@ -349,7 +349,7 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
     browser_errors.expect("404")
     inner = f"{folder}/outer/inner"
     create_files(client, inner, count)
-    visit(page, inner, count)
+    open_folder(page, inner, count)
     delete(client, inner)
     gone = page.get_by_role("heading", name="Folder not found")
     expect(gone).to_be_visible()
