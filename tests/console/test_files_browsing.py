@@ -47,7 +47,7 @@ def large_folder(page: Page, names: list[str]) -> Page:
     """The page of the large folder, scrolled to the top."""
     go(page, "files/archive")
     expect_text(page, f"{len(names):,} items")
-    scroll(page, 0)
+    scroll_to_row(page, 0)
     expect(page.get_by_role("link", name=names[0])).to_be_visible()
     return page
 
@@ -58,7 +58,7 @@ def open_folder(page: Page, folder: str, count: int) -> None:
     expect(page.get_by_role("link", name="page-0000.txt")).to_be_visible()
 
 
-def scroll(page: Page, row: int) -> None:
+def scroll_to_row(page: Page, row: int) -> None:
     page.get_by_role("grid").evaluate(f"grid => grid.scrollTop = {(row - 3) * ROW_HEIGHT}")
 
 
@@ -163,7 +163,7 @@ def test_listing_updates_when_another_client_changes_the_folder(
 
 
 def test_going_back_restores_the_scroll_position(large_folder: Page) -> None:
-    scroll(large_folder, 1003)
+    scroll_to_row(large_folder, 1003)
     large_folder.get_by_role("link", name="scan-1005.txt").click()
     expect(large_folder.get_by_role("heading", name="scan-1005.txt")).to_be_visible()
     large_folder.go_back()
@@ -232,7 +232,7 @@ def test_range_selection_includes_rows_that_were_never_rendered(
     large_folder.get_by_label("Select scan-0000.txt").check()
     large_folder.get_by_role("row").first.press("End")
     expect(large_folder.get_by_role("link", name=names[-1])).to_be_visible()
-    scroll(large_folder, 1299)
+    scroll_to_row(large_folder, 1299)
     large_folder.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
     expect_text(large_folder, "1,300 selected")
     look(large_folder, "files-chosen")
