@@ -62,7 +62,7 @@ def scroll_to_row(page: Page, row: int) -> None:
     page.get_by_role("grid").evaluate(f"grid => grid.scrollTop = {(row - 3) * ROW_HEIGHT}")
 
 
-def downloaded(page: Page) -> list[str]:
+def downloaded_archive_names(page: Page) -> list[str]:
     with page.expect_download() as saved:
         press(page, "Download")
     with zipfile.ZipFile(saved.value.path()) as large_folder:
@@ -236,7 +236,7 @@ def test_range_selection_includes_rows_that_were_never_rendered(
     large_folder.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
     expect_text(large_folder, "1,300 selected")
     look(large_folder, "files-chosen")
-    assert downloaded(large_folder) == names[:1300]
+    assert downloaded_archive_names(large_folder) == names[:1300]
 
 
 def test_select_all_offers_no_actions_until_all_names_are_loaded(
@@ -251,7 +251,7 @@ def test_select_all_offers_no_actions_until_all_names_are_loaded(
     expect(large_folder.get_by_role("button", name="Delete")).to_be_hidden()
     large_folder.unroute_all()
     expect_text(large_folder, "1,600 selected")
-    assert downloaded(large_folder) == names
+    assert downloaded_archive_names(large_folder) == names
 
 
 def test_select_all_selects_every_search_result(page: Page, names: list[str]) -> None:
