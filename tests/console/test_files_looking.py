@@ -28,7 +28,7 @@ PLAIN = {"Content-Type": "text/plain"}
 TEXT = "Grüße, 10 €\nzweite Zeile\n"
 
 
-def look_at(page: Page, folder: str, name: str) -> Locator:
+def open_preview(page: Page, folder: str, name: str) -> Locator:
     """Open the preview of a file and return the locator of its text."""
     go(page, f"files{folder}?show={quote(name, safe='')}")
     panel = page.get_by_role("complementary", name="Preview")
@@ -51,14 +51,14 @@ def test_text_preview_detects_the_encoding(
     page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
     put(client, f"{folder}/{name}", content, **PLAIN)
-    expect(look_at(page, folder, name)).to_contain_text(TEXT)
+    expect(open_preview(page, folder, name)).to_contain_text(TEXT)
 
 
 def test_text_preview_lets_the_user_select_the_code_page(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter.txt", "Привет, Ада".encode("cp1251"), **PLAIN)
-    look_at(page, folder, "letter.txt")
+    open_preview(page, folder, "letter.txt")
     page.get_by_label("Characters look wrong?").select_option("Cyrillic")
     expect(page.get_by_role("region", name="File contents")).to_have_text("Привет, Ада")
 
@@ -74,7 +74,7 @@ def test_scripts_in_a_previewed_file_do_not_run(
     page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
     put(client, f"{folder}/{name}", content)
-    look_at(page, folder, name)
+    open_preview(page, folder, name)
     panel = page.get_by_role("complementary", name="Preview")
     expect(
         panel.get_by_role("region", name="File contents").or_(panel.get_by_role("img"))
@@ -118,7 +118,7 @@ def test_preview_announces_a_change_without_replacing_the_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/news.txt", b"old")
-    text = look_at(page, folder, "news.txt")
+    text = open_preview(page, folder, "news.txt")
     expect(text).to_have_text("old")
     put(client, f"{folder}/news.txt", b"new")
     expect_text(page, "Modified just now.")
@@ -134,7 +134,7 @@ def test_preview_is_not_clipped_in_a_short_window(
 ) -> None:
     put(client, f"{folder}/long.txt", b"a line\n" * 500, **PLAIN)
     page.set_viewport_size({"width": 640, "height": 400})
-    look_at(page, folder, "long.txt")
+    open_preview(page, folder, "long.txt")
     expect(page.get_by_role("region", name="File contents")).to_be_attached()
     hidden = """text => text.getBoundingClientRect().bottom
         - text.closest(".preview").getBoundingClientRect().bottom"""
