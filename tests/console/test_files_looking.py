@@ -170,7 +170,7 @@ def thumbnails(page: Page) -> Locator:
     return page.get_by_role("grid").locator("img")
 
 
-def shows(page: Page, name: str) -> None:
+def expect_image_in_viewer(page: Page, name: str) -> None:
     expect(page.get_by_role("dialog", name=name).get_by_role("img", name=name)).to_be_visible()
 
 
@@ -206,11 +206,11 @@ def test_viewer_navigates_by_arrow_keys_and_swipes_and_escape_focuses_the_image(
     album: Page,
 ) -> None:
     thumbnails(album).first.click()
-    shows(album, "a.png")
+    expect_image_in_viewer(album, "a.png")
     audit(album, "files-viewer")
     for key in ("ArrowLeft", "ArrowRight", "ArrowRight"):
         album.keyboard.press(key)
-    shows(album, "d.png")
+    expect_image_in_viewer(album, "d.png")
     press(album, "Next image")
     expect(album.get_by_role("dialog")).to_contain_text("cannot display this file type")
     album.keyboard.press("ArrowLeft")
@@ -219,7 +219,7 @@ def test_viewer_navigates_by_arrow_keys_and_swipes_and_escape_focuses_the_image(
         points = [{"x": x, "y": 300} for x in places]
         session.send("Input.dispatchTouchEvent", {"type": f"touch{step}", "touchPoints": points})
     session.detach()
-    shows(album, "b.png")
+    expect_image_in_viewer(album, "b.png")
     album.keyboard.press("Escape")
     expect(album.get_by_role("row").filter(has_text="b.png")).to_be_focused()
 
@@ -227,9 +227,9 @@ def test_viewer_navigates_by_arrow_keys_and_swipes_and_escape_focuses_the_image(
 def test_preview_opens_full_size_and_follows_the_viewer(album: Page) -> None:
     album.get_by_role("row").first.press("Enter")
     album.get_by_title("Open full size").click()
-    shows(album, "a.png")
+    expect_image_in_viewer(album, "a.png")
     album.keyboard.press("ArrowRight")
-    shows(album, "b.png")
+    expect_image_in_viewer(album, "b.png")
     album.keyboard.press("Escape")
     expect(album.get_by_role("complementary", name="Preview")).to_contain_text("b.png")
 
@@ -261,7 +261,7 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
     go(page, f"files{folder}")
     picture = page.get_by_role("img", name="huge.png")
     thumbnails(page).first.click()
-    shows(page, "a.png")
+    expect_image_in_viewer(page, "a.png")
     page.keyboard.press("ArrowRight")
     expect(page.get_by_role("dialog")).to_contain_text("67 megapixels")
     expect(picture).to_have_count(0)
