@@ -19,7 +19,7 @@ from tests.support.browser import Troubles, altered, go, look, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
-AT_MS = 1_700_000_000_500
+MTIME_MS = 1_700_000_000_500
 SENDING = re.compile("/blobs/(chunks|stretches)")
 """Matches the routes that receive file contents."""
 FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
@@ -76,7 +76,7 @@ def stored(page: Page, count: int) -> Locator:
 
 def large(path: Path, size: int) -> Path:
     path.write_bytes(os.urandom(size))
-    os.utime(path, ns=(0, AT_MS * 1_000_000))
+    os.utime(path, ns=(0, MTIME_MS * 1_000_000))
     return path
 
 
@@ -91,7 +91,7 @@ def test_upload_preserves_content_and_modification_time(
     look(folder_page, "files-uploaded")
     reply = client.get(f"/files{folder}/film.bin")
     assert reply.content == film.read_bytes()
-    assert reply.headers["X-AeorSync-Mtime"] == str(AT_MS)
+    assert reply.headers["X-AeorSync-Mtime"] == str(MTIME_MS)
     assert file_sizes(client, folder) == {"film.bin": 9 * MIB, "empty.txt": 0}
 
 
