@@ -20,7 +20,7 @@ from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
 MTIME_MS = 1_700_000_000_500
-SENDING = re.compile("/blobs/(chunks|stretches)")
+UPLOAD_ROUTES = re.compile("/blobs/(chunks|stretches)")
 """Matches the routes that receive file contents."""
 FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
 """A large file is uploaded in stretches. The first stretch is 8 MiB."""
@@ -104,7 +104,7 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
         choose(folder_page, "Files", film)
         expect(stored(folder_page, 1)).to_be_visible()
     assert any(one.url.endswith("/blobs/check") for one in asked)
-    assert not any(SENDING.search(one.url) for one in asked)
+    assert not any(UPLOAD_ROUTES.search(one.url) for one in asked)
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
@@ -217,7 +217,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
 def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    folder_page.route(SENDING, lambda _: None)  # block all content uploads
+    folder_page.route(UPLOAD_ROUTES, lambda _: None)  # block all content uploads
     choose(
         folder_page,
         "Files",
@@ -228,7 +228,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     press(panel, "Pause uploads")
     expect_text(panel, "Paused.")
     press(panel, "Cancel upload of b.bin")
-    folder_page.unroute(SENDING)
+    folder_page.unroute(UPLOAD_ROUTES)
     press(panel, "Resume uploads")
     expect(stored(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -255,13 +255,13 @@ def test_after_a_reload_only_the_rest_is_sent(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     film, panel = large(tmp_path / "film.bin", 10 * MIB), uploads(folder_page)
-    folder_page.route(SENDING, lambda _: None)
-    folder_page.route(SENDING, lambda route: route.continue_(), times=1)
+    folder_page.route(UPLOAD_ROUTES, lambda _: None)
+    folder_page.route(UPLOAD_ROUTES, lambda route: route.continue_(), times=1)
     choose(folder_page, "Files", film)
     expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
     folder_page.once("dialog", lambda dialog: dialog.accept())
     folder_page.reload()
-    folder_page.unroute(SENDING)
+    folder_page.unroute(UPLOAD_ROUTES)
     expect_text(panel, "film.bin did not finish uploading")
     look(folder_page, "files-unfinished")
     with requests(folder_page) as asked:
@@ -269,7 +269,7 @@ def test_after_a_reload_only_the_rest_is_sent(
             press(panel, "Select again")
         chooser.value.set_files(film)
         expect(stored(folder_page, 1)).to_be_visible()
-    sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if SENDING.search(one.url)]
+    sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if UPLOAD_ROUTES.search(one.url)]
     assert 0 < sum(sent) < 3 * MIB
     assert file_sizes(client, folder) == {"film.bin": 10 * MIB}
     folder_page.reload()
@@ -329,7 +329,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
     folder_page: Page, tmp_path: Path
 ) -> None:
     held: list[Route] = []
-    folder_page.route(SENDING, lambda route: held.append(route))  # noqa: PLW0108
+    folder_page.route(UPLOAD_ROUTES, lambda route: held.append(route))  # noqa: PLW0108
     choose(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
     panel = uploads(folder_page)
     expect(panel.get_by_text(re.compile(r"^0 bytes of 10 MB"))).not_to_have_count(0)
