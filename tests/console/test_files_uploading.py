@@ -22,7 +22,7 @@ MIB = 1024 * 1024
 MTIME_MS = 1_700_000_000_500
 UPLOAD_ROUTES = re.compile("/blobs/(chunks|stretches)")
 """Matches the routes that receive file contents."""
-FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
+FIRST_STRETCH_PROGRESS = re.compile(r"^8\.\d MB of 10 MB")
 """A large file is uploaded in stretches. The first stretch is 8 MiB."""
 
 
@@ -258,7 +258,7 @@ def test_after_a_reload_only_the_rest_is_sent(
     folder_page.route(UPLOAD_ROUTES, lambda _: None)
     folder_page.route(UPLOAD_ROUTES, lambda route: route.continue_(), times=1)
     choose(folder_page, "Files", film)
-    expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
+    expect(panel.get_by_text(FIRST_STRETCH_PROGRESS)).not_to_have_count(0)
     folder_page.once("dialog", lambda dialog: dialog.accept())
     folder_page.reload()
     folder_page.unroute(UPLOAD_ROUTES)
@@ -341,7 +341,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
     }"""
     with altered(folder_page, eight_hours_later):
         held[0].continue_()
-        expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
+        expect(panel.get_by_text(FIRST_STRETCH_PROGRESS)).not_to_have_count(0)
         assert panel.get_by_text("minutes left").count() == 0
     press(folder_page, "Cancel all uploads")
 
