@@ -45,7 +45,7 @@ def local_folder(tmp_path: Path) -> Path:
     return local_folder
 
 
-def choose(page: Page, what: str, *paths: Path) -> None:
+def choose_uploads(page: Page, what: str, *paths: Path) -> None:
     """Select files or one folder through the file chooser."""
     with page.expect_file_chooser() as chooser:
         page.get_by_role("button", name="Upload", exact=True).click()
@@ -85,7 +85,7 @@ def test_upload_preserves_content_and_modification_time(
 ) -> None:
     film, empty = large(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
     empty.touch()
-    choose(folder_page, "Files", film, empty)
+    choose_uploads(folder_page, "Files", film, empty)
     expect(stored(folder_page, 2)).to_be_visible()
     expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
     look(folder_page, "files-uploaded")
@@ -101,7 +101,7 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
     film = large(tmp_path / "film.bin", 2 * MIB)
     put(client, f"{folder}-elsewhere", film.read_bytes())
     with requests(folder_page) as asked:
-        choose(folder_page, "Files", film)
+        choose_uploads(folder_page, "Files", film)
         expect(stored(folder_page, 1)).to_be_visible()
     assert any(one.url.endswith("/blobs/check") for one in asked)
     assert not any(UPLOAD_ROUTES.search(one.url) for one in asked)
@@ -111,10 +111,10 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
 def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
     folder_page: Page, client: httpx.Client, folder: str, local_folder: Path
 ) -> None:
-    choose(folder_page, "Upload folder", local_folder)
+    choose_uploads(folder_page, "Upload folder", local_folder)
     expect(stored(folder_page, 15)).to_be_visible()
     assert set(file_sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
-    choose(folder_page, "Upload folder", local_folder)
+    choose_uploads(folder_page, "Upload folder", local_folder)
     expect(
         uploads(folder_page).get_by_role("heading", name="15 files already up to date")
     ).to_be_visible()
@@ -123,7 +123,7 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
 def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Path) -> None:
     folder_page.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
     films = [large(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
-    choose(
+    choose_uploads(
         folder_page, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20)
     )
     expect(
@@ -172,13 +172,13 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
     folder_page: Page, client: httpx.Client, folder: str, local_file: Path
 ) -> None:
     put(client, f"{folder}/a.txt", b"theirs")
-    choose(folder_page, "Files", local_file)
+    choose_uploads(folder_page, "Files", local_file)
     answer(folder_page, "Skip")
     expect(uploads(folder_page)).to_be_hidden()
     assert file_sizes(client, folder) == {"a.txt": 6}
     second = local_file.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
-    choose(folder_page, "Files", local_file, second)
+    choose_uploads(folder_page, "Files", local_file, second)
     answer(folder_page, "Keep both")
     expect(stored(folder_page, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in file_sizes(client, folder)}
@@ -189,7 +189,7 @@ def test_replacing_a_file_by_upload_can_be_undone(
     folder_page: Page, ada: httpx.Client, folder: str, local_file: Path
 ) -> None:
     put(ada, f"{folder}/a.txt", b"theirs")
-    choose(folder_page, "Files", local_file)
+    choose_uploads(folder_page, "Files", local_file)
     answer(folder_page, "Replace")
     expect(stored(folder_page, 1)).to_be_visible()
     expect_text(folder_page, "Replaced a.txt.")
@@ -208,7 +208,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
         route.continue_()
 
     folder_page.route("**/blobs/commit", write)
-    choose(folder_page, "Files", local_file)
+    choose_uploads(folder_page, "Files", local_file)
     expect_text(uploads(folder_page), "Both versions are kept")
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
@@ -218,7 +218,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     folder_page.route(UPLOAD_ROUTES, lambda _: None)  # block all content uploads
-    choose(
+    choose_uploads(
         folder_page,
         "Files",
         large(tmp_path / "film.bin", 2 * MIB),
@@ -244,7 +244,7 @@ def test_upload_resumes_after_a_connection_failure(
         route.abort("internetdisconnected") if broken else route.continue_()
 
     folder_page.route("**/blobs/**", line)
-    choose(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
+    choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
     expect_text(uploads(folder_page), "The upload will resume automatically.")
     broken.clear()
     expect(stored(folder_page, 1)).to_be_visible()
@@ -257,7 +257,7 @@ def test_after_a_reload_only_the_rest_is_sent(
     film, panel = large(tmp_path / "film.bin", 10 * MIB), uploads(folder_page)
     folder_page.route(UPLOAD_ROUTES, lambda _: None)
     folder_page.route(UPLOAD_ROUTES, lambda route: route.continue_(), times=1)
-    choose(folder_page, "Files", film)
+    choose_uploads(folder_page, "Files", film)
     expect(panel.get_by_text(FIRST_STRETCH_PROGRESS)).not_to_have_count(0)
     folder_page.once("dialog", lambda dialog: dialog.accept())
     folder_page.reload()
@@ -330,7 +330,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
 ) -> None:
     held: list[Route] = []
     folder_page.route(UPLOAD_ROUTES, lambda route: held.append(route))  # noqa: PLW0108
-    choose(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
+    choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
     panel = uploads(folder_page)
     expect(panel.get_by_text(re.compile(r"^0 bytes of 10 MB"))).not_to_have_count(0)
     wait_until(lambda: folder_page.title() and held)
@@ -357,7 +357,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
 
     local_file.write_bytes(os.urandom(50))
     folder_page.route("**/blobs/check", save, times=1)
-    choose(folder_page, "Files", local_file)
+    choose_uploads(folder_page, "Files", local_file)
     expect_text(uploads(folder_page), "it was modified or removed")
 
 
@@ -367,6 +367,6 @@ def test_upload_can_be_retried_after_its_worker_failed_to_load(
     browser_errors.expect("ERR_FAILED")
     folder_page.reload()
     folder_page.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
-    choose(folder_page, "Files", local_file)
+    choose_uploads(folder_page, "Files", local_file)
     press(folder_page, "Retry a.txt")
     expect(stored(folder_page, 1)).to_be_visible()

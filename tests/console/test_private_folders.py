@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
 from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, expect_text, file_sizes
-from tests.console.test_files_uploading import choose
+from tests.console.test_files_uploading import choose_uploads
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -85,7 +85,7 @@ def test_upload_over_or_into_a_private_folder_is_refused(
 ) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("plain")
-    choose(
+    choose_uploads(
         folder_page,
         "Files" if name == "diary" else "Upload folder",
         tmp_path / name.partition("/")[0],
