@@ -65,13 +65,13 @@ def drop(page: Page, *paths: Path, onto: Locator | None = None) -> None:
     session.detach()
 
 
-def uploads(page: Page) -> Locator:
+def upload_panel(page: Page) -> Locator:
     return page.get_by_role("region", name="Uploads")
 
 
 def stored(page: Page, count: int) -> Locator:
     name = "1 file uploaded" if count == 1 else f"{count} files uploaded"
-    return uploads(page).get_by_role("heading", name=name, exact=True)
+    return upload_panel(page).get_by_role("heading", name=name, exact=True)
 
 
 def large(path: Path, size: int) -> Path:
@@ -116,7 +116,7 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
     assert set(file_sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
     choose_uploads(folder_page, "Upload folder", local_folder)
     expect(
-        uploads(folder_page).get_by_role("heading", name="15 files already up to date")
+        upload_panel(folder_page).get_by_role("heading", name="15 files already up to date")
     ).to_be_visible()
 
 
@@ -127,7 +127,7 @@ def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Pat
         folder_page, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20)
     )
     expect(
-        uploads(folder_page).get_by_role("heading", name="2 of 6 files uploaded")
+        upload_panel(folder_page).get_by_role("heading", name="2 of 6 files uploaded")
     ).to_be_visible()
     press(folder_page, "Cancel all uploads")
 
@@ -174,7 +174,7 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
     put(client, f"{folder}/a.txt", b"theirs")
     choose_uploads(folder_page, "Files", local_file)
     answer(folder_page, "Skip")
-    expect(uploads(folder_page)).to_be_hidden()
+    expect(upload_panel(folder_page)).to_be_hidden()
     assert file_sizes(client, folder) == {"a.txt": 6}
     second = local_file.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
@@ -209,7 +209,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
 
     folder_page.route("**/blobs/commit", write)
     choose_uploads(folder_page, "Files", local_file)
-    expect_text(uploads(folder_page), "Both versions are kept")
+    expect_text(upload_panel(folder_page), "Both versions are kept")
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
 
@@ -224,7 +224,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
         large(tmp_path / "film.bin", 2 * MIB),
         large(tmp_path / "b.bin", 1000),
     )
-    panel = uploads(folder_page)
+    panel = upload_panel(folder_page)
     press(panel, "Pause uploads")
     expect_text(panel, "Paused.")
     press(panel, "Cancel upload of b.bin")
@@ -245,7 +245,7 @@ def test_upload_resumes_after_a_connection_failure(
 
     folder_page.route("**/blobs/**", line)
     choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
-    expect_text(uploads(folder_page), "The upload will resume automatically.")
+    expect_text(upload_panel(folder_page), "The upload will resume automatically.")
     broken.clear()
     expect(stored(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -254,7 +254,7 @@ def test_upload_resumes_after_a_connection_failure(
 def test_after_a_reload_only_the_rest_is_sent(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    film, panel = large(tmp_path / "film.bin", 10 * MIB), uploads(folder_page)
+    film, panel = large(tmp_path / "film.bin", 10 * MIB), upload_panel(folder_page)
     folder_page.route(UPLOAD_ROUTES, lambda _: None)
     folder_page.route(UPLOAD_ROUTES, lambda route: route.continue_(), times=1)
     choose_uploads(folder_page, "Files", film)
@@ -287,10 +287,10 @@ def test_rejected_file_does_not_block_other_uploads(
     browser_errors.expect("status of 40")
     (local_folder / "day 1" / "tab\there.txt").write_bytes(b"x")
     drop(folder_page, local_folder)
-    row = uploads(folder_page).get_by_role("listitem").filter(has_text="control character")
+    row = upload_panel(folder_page).get_by_role("listitem").filter(has_text="control character")
     expect(row).to_be_visible()
     expect(
-        uploads(folder_page).get_by_role("heading", name="15 of 16 files uploaded")
+        upload_panel(folder_page).get_by_role("heading", name="15 of 16 files uploaded")
     ).to_be_visible()
     assert len(file_sizes(client, folder)) == 15
 
@@ -319,10 +319,10 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
     with altered(folder_page, one_is_locked):
         drop(folder_page, local_folder)
         expect(stored(folder_page, 15)).to_be_visible()
-    expect(uploads(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
-    expect(uploads(folder_page).get_by_role("alert")).to_contain_text("nothing yet")
-    press(uploads(folder_page), "Close upload panel")
-    expect(uploads(folder_page)).to_be_hidden()
+    expect(upload_panel(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
+    expect(upload_panel(folder_page).get_by_role("alert")).to_contain_text("nothing yet")
+    press(upload_panel(folder_page), "Close upload panel")
+    expect(upload_panel(folder_page)).to_be_hidden()
 
 
 def test_device_sleep_does_not_inflate_the_estimated_time_left(
@@ -331,7 +331,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
     held: list[Route] = []
     folder_page.route(UPLOAD_ROUTES, lambda route: held.append(route))  # noqa: PLW0108
     choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
-    panel = uploads(folder_page)
+    panel = upload_panel(folder_page)
     expect(panel.get_by_text(re.compile(r"^0 bytes of 10 MB"))).not_to_have_count(0)
     wait_until(lambda: folder_page.title() and held)
     eight_hours_later = """() => {
@@ -358,7 +358,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
     local_file.write_bytes(os.urandom(50))
     folder_page.route("**/blobs/check", save, times=1)
     choose_uploads(folder_page, "Files", local_file)
-    expect_text(uploads(folder_page), "it was modified or removed")
+    expect_text(upload_panel(folder_page), "it was modified or removed")
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(
