@@ -69,7 +69,7 @@ def upload_panel(page: Page) -> Locator:
     return page.get_by_role("region", name="Uploads")
 
 
-def stored(page: Page, count: int) -> Locator:
+def uploaded_heading(page: Page, count: int) -> Locator:
     name = "1 file uploaded" if count == 1 else f"{count} files uploaded"
     return upload_panel(page).get_by_role("heading", name=name, exact=True)
 
@@ -86,7 +86,7 @@ def test_upload_preserves_content_and_modification_time(
     film, empty = large(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
     empty.touch()
     choose_uploads(folder_page, "Files", film, empty)
-    expect(stored(folder_page, 2)).to_be_visible()
+    expect(uploaded_heading(folder_page, 2)).to_be_visible()
     expect(folder_page.get_by_role("link", name="film.bin")).to_be_visible()
     look(folder_page, "files-uploaded")
     reply = client.get(f"/files{folder}/film.bin")
@@ -102,7 +102,7 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
     put(client, f"{folder}-elsewhere", film.read_bytes())
     with requests(folder_page) as asked:
         choose_uploads(folder_page, "Files", film)
-        expect(stored(folder_page, 1)).to_be_visible()
+        expect(uploaded_heading(folder_page, 1)).to_be_visible()
     assert any(one.url.endswith("/blobs/check") for one in asked)
     assert not any(UPLOAD_ROUTES.search(one.url) for one in asked)
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -112,7 +112,7 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
     folder_page: Page, client: httpx.Client, folder: str, local_folder: Path
 ) -> None:
     choose_uploads(folder_page, "Upload folder", local_folder)
-    expect(stored(folder_page, 15)).to_be_visible()
+    expect(uploaded_heading(folder_page, 15)).to_be_visible()
     assert set(file_sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
     choose_uploads(folder_page, "Upload folder", local_folder)
     expect(
@@ -137,7 +137,7 @@ def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
 ) -> None:
     single = large(tmp_path / "single.txt", 10)
     drop(folder_page, local_folder, single)
-    expect(stored(folder_page, 16)).to_be_visible()
+    expect(uploaded_heading(folder_page, 16)).to_be_visible()
     assert len(file_sizes(client, folder)) == 16
     folder_page.get_by_role("link", name="Trip").click()
     expect(folder_page.get_by_role("link", name="nothing yet")).to_be_visible()
@@ -152,7 +152,7 @@ def test_file_dropped_on_a_folder_is_uploaded_into_it(
         large(tmp_path / "a.txt", 10),
         onto=folder_page.get_by_role("link", name="inner"),
     )
-    expect(stored(folder_page, 1)).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"inner/a.txt": 10}
 
 
@@ -180,7 +180,7 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
     second.write_bytes(b"second")
     choose_uploads(folder_page, "Files", local_file, second)
     answer(folder_page, "Keep both")
-    expect(stored(folder_page, 2)).to_be_visible()
+    expect(uploaded_heading(folder_page, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in file_sizes(client, folder)}
     assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
 
@@ -191,7 +191,7 @@ def test_replacing_a_file_by_upload_can_be_undone(
     put(ada, f"{folder}/a.txt", b"theirs")
     choose_uploads(folder_page, "Files", local_file)
     answer(folder_page, "Replace")
-    expect(stored(folder_page, 1)).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
     expect_text(folder_page, "Replaced a.txt.")
     assert (read(ada, f"{folder}/a.txt"), file_sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
     press(folder_page, "Undo")
@@ -230,7 +230,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     press(panel, "Cancel upload of b.bin")
     folder_page.unroute(UPLOAD_ROUTES)
     press(panel, "Resume uploads")
-    expect(stored(folder_page, 1)).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
@@ -247,7 +247,7 @@ def test_upload_resumes_after_a_connection_failure(
     choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
     expect_text(upload_panel(folder_page), "The upload will resume automatically.")
     broken.clear()
-    expect(stored(folder_page, 1)).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
@@ -268,7 +268,7 @@ def test_after_a_reload_only_the_rest_is_sent(
         with folder_page.expect_file_chooser() as chooser:
             press(panel, "Select again")
         chooser.value.set_files(film)
-        expect(stored(folder_page, 1)).to_be_visible()
+        expect(uploaded_heading(folder_page, 1)).to_be_visible()
     sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if UPLOAD_ROUTES.search(one.url)]
     assert 0 < sum(sent) < 3 * MIB
     assert file_sizes(client, folder) == {"film.bin": 10 * MIB}
@@ -318,7 +318,7 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
     }"""
     with altered(folder_page, one_is_locked):
         drop(folder_page, local_folder)
-        expect(stored(folder_page, 15)).to_be_visible()
+        expect(uploaded_heading(folder_page, 15)).to_be_visible()
     expect(upload_panel(folder_page).get_by_role("alert")).to_contain_text("Not uploaded")
     expect(upload_panel(folder_page).get_by_role("alert")).to_contain_text("nothing yet")
     press(upload_panel(folder_page), "Close upload panel")
@@ -369,4 +369,4 @@ def test_upload_can_be_retried_after_its_worker_failed_to_load(
     folder_page.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
     choose_uploads(folder_page, "Files", local_file)
     press(folder_page, "Retry a.txt")
-    expect(stored(folder_page, 1)).to_be_visible()
+    expect(uploaded_heading(folder_page, 1)).to_be_visible()
