@@ -74,7 +74,7 @@ def uploaded_heading(page: Page, count: int) -> Locator:
     return upload_panel(page).get_by_role("heading", name=name, exact=True)
 
 
-def large(path: Path, size: int) -> Path:
+def write_random_file(path: Path, size: int) -> Path:
     path.write_bytes(os.urandom(size))
     os.utime(path, ns=(0, MTIME_MS * 1_000_000))
     return path
@@ -83,7 +83,7 @@ def large(path: Path, size: int) -> Path:
 def test_upload_preserves_content_and_modification_time(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    film, empty = large(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
+    film, empty = write_random_file(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
     empty.touch()
     choose_uploads(folder_page, "Files", film, empty)
     expect(uploaded_heading(folder_page, 2)).to_be_visible()
@@ -98,7 +98,7 @@ def test_upload_preserves_content_and_modification_time(
 def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    film = large(tmp_path / "film.bin", 2 * MIB)
+    film = write_random_file(tmp_path / "film.bin", 2 * MIB)
     put(client, f"{folder}-elsewhere", film.read_bytes())
     with requests(folder_page) as asked:
         choose_uploads(folder_page, "Files", film)
@@ -122,9 +122,9 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
 
 def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Path) -> None:
     folder_page.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
-    films = [large(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
+    films = [write_random_file(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
     choose_uploads(
-        folder_page, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20)
+        folder_page, "Files", *films, write_random_file(tmp_path / "y.txt", 10), write_random_file(tmp_path / "z.txt", 20)
     )
     expect(
         upload_panel(folder_page).get_by_role("heading", name="2 of 6 files uploaded")
@@ -135,7 +135,7 @@ def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Pat
 def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
     folder_page: Page, client: httpx.Client, folder: str, local_folder: Path, tmp_path: Path
 ) -> None:
-    single = large(tmp_path / "single.txt", 10)
+    single = write_random_file(tmp_path / "single.txt", 10)
     drop(folder_page, local_folder, single)
     expect(uploaded_heading(folder_page, 16)).to_be_visible()
     assert len(file_sizes(client, folder)) == 16
@@ -149,7 +149,7 @@ def test_file_dropped_on_a_folder_is_uploaded_into_it(
     client.post("/files/mkdir", json={"path": f"{folder}/inner"}).raise_for_status()
     drop(
         folder_page,
-        large(tmp_path / "a.txt", 10),
+        write_random_file(tmp_path / "a.txt", 10),
         onto=folder_page.get_by_role("link", name="inner"),
     )
     expect(uploaded_heading(folder_page, 1)).to_be_visible()
@@ -221,8 +221,8 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     choose_uploads(
         folder_page,
         "Files",
-        large(tmp_path / "film.bin", 2 * MIB),
-        large(tmp_path / "b.bin", 1000),
+        write_random_file(tmp_path / "film.bin", 2 * MIB),
+        write_random_file(tmp_path / "b.bin", 1000),
     )
     panel = upload_panel(folder_page)
     press(panel, "Pause uploads")
@@ -244,7 +244,7 @@ def test_upload_resumes_after_a_connection_failure(
         route.abort("internetdisconnected") if broken else route.continue_()
 
     folder_page.route("**/blobs/**", line)
-    choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 2 * MIB))
+    choose_uploads(folder_page, "Files", write_random_file(tmp_path / "film.bin", 2 * MIB))
     expect_text(upload_panel(folder_page), "The upload will resume automatically.")
     broken.clear()
     expect(uploaded_heading(folder_page, 1)).to_be_visible()
@@ -254,7 +254,7 @@ def test_upload_resumes_after_a_connection_failure(
 def test_after_a_reload_only_the_rest_is_sent(
     folder_page: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    film, panel = large(tmp_path / "film.bin", 10 * MIB), upload_panel(folder_page)
+    film, panel = write_random_file(tmp_path / "film.bin", 10 * MIB), upload_panel(folder_page)
     folder_page.route(UPLOAD_ROUTES, lambda _: None)
     folder_page.route(UPLOAD_ROUTES, lambda route: route.continue_(), times=1)
     choose_uploads(folder_page, "Files", film)
@@ -330,7 +330,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
 ) -> None:
     held: list[Route] = []
     folder_page.route(UPLOAD_ROUTES, lambda route: held.append(route))  # noqa: PLW0108
-    choose_uploads(folder_page, "Files", large(tmp_path / "film.bin", 10 * MIB))
+    choose_uploads(folder_page, "Files", write_random_file(tmp_path / "film.bin", 10 * MIB))
     panel = upload_panel(folder_page)
     expect(panel.get_by_text(re.compile(r"^0 bytes of 10 MB"))).not_to_have_count(0)
     wait_until(lambda: folder_page.title() and held)
@@ -352,7 +352,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
     browser_errors.expect("ERR_UPLOAD_FILE_CHANGED")
 
     def save(route: Route) -> None:
-        large(local_file, 100)
+        write_random_file(local_file, 100)
         route.continue_()
 
     local_file.write_bytes(os.urandom(50))
