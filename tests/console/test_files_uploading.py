@@ -162,7 +162,7 @@ def local_file(tmp_path: Path) -> Path:
     return tmp_path / "a.txt"
 
 
-def answer(page: Page, what: str) -> None:
+def choose_overwrite_option(page: Page, what: str) -> None:
     question = page.get_by_role("dialog", name="a.txt already exists")
     press(question, what)
     expect(question).to_be_hidden()
@@ -173,13 +173,13 @@ def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
 ) -> None:
     put(client, f"{folder}/a.txt", b"theirs")
     choose_uploads(folder_page, "Files", local_file)
-    answer(folder_page, "Skip")
+    choose_overwrite_option(folder_page, "Skip")
     expect(upload_panel(folder_page)).to_be_hidden()
     assert file_sizes(client, folder) == {"a.txt": 6}
     second = local_file.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
     choose_uploads(folder_page, "Files", local_file, second)
-    answer(folder_page, "Keep both")
+    choose_overwrite_option(folder_page, "Keep both")
     expect(uploaded_heading(folder_page, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in file_sizes(client, folder)}
     assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
@@ -190,7 +190,7 @@ def test_replacing_a_file_by_upload_can_be_undone(
 ) -> None:
     put(ada, f"{folder}/a.txt", b"theirs")
     choose_uploads(folder_page, "Files", local_file)
-    answer(folder_page, "Replace")
+    choose_overwrite_option(folder_page, "Replace")
     expect(uploaded_heading(folder_page, 1)).to_be_visible()
     expect_text(folder_page, "Replaced a.txt.")
     assert (read(ada, f"{folder}/a.txt"), file_sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
