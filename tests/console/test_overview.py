@@ -17,7 +17,7 @@ from tests.support.browser import (
 )
 from tests.support.nodes import NodeProcess, wait_until
 
-MOST_BYTES = 200_000
+MAX_PAGE_BYTES = 200_000
 
 
 @pytest.mark.usefixtures("no_conflicts")
@@ -49,7 +49,7 @@ def test_page_is_small_and_preloads_all_its_scripts_and_styles(
     expect_text(signed_out, "Files and folders")
     wait_until(lambda: signed_out.evaluate("document.readyState") == "complete")
     session.detach()
-    assert sum(lengths) < MOST_BYTES
+    assert sum(lengths) < MAX_PAGE_BYTES
     late = signed_out.evaluate(
         """() => {
             const known = [...document.querySelectorAll("link[href], script[src]")];
