@@ -40,7 +40,7 @@ def folder_page(page: Page, folder: str) -> Page:
     return page
 
 
-def offered(page: Page, name: str) -> list[str]:
+def menu_item_labels(page: Page, name: str) -> list[str]:
     page.get_by_role("button", name=f"More actions for {name}", exact=True).first.click()
     expect(page.get_by_role("menuitem", name="Open")).to_be_visible()
     return page.get_by_role("menuitem").all_inner_texts()
@@ -50,7 +50,7 @@ def test_marker_file_explains_the_private_folder_and_how_to_open_it(
     folder_page: Page, node: NodeProcess, folder: str
 ) -> None:
     look(folder_page, "private-row")
-    assert offered(folder_page, "diary") == ["Open", "Download", "Copy link", "Delete"]
+    assert menu_item_labels(folder_page, "diary") == ["Open", "Download", "Copy link", "Delete"]
     folder_page.get_by_role("menuitem", name="Open").click()
     expect(folder_page.get_by_role("heading", name=HEADING)).to_be_visible()
     command = f"aeorsync sync ./diary {node.url}{folder}/diary --private"
@@ -117,7 +117,7 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     folder_page: Page, client: httpx.Client, folder: str, browser_errors: Troubles
 ) -> None:
     browser_errors.expect("404.*kdf.json")
-    offered(folder_page, "diary")
+    menu_item_labels(folder_page, "diary")
     folder_page.get_by_role("menuitem", name="Delete").click()
     expect_text(folder_page, "Deleted diary.")
     assert file_sizes(client, folder).keys() == {"plain.txt"}
