@@ -31,7 +31,7 @@ def killable_node(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def heading(page: Page, text: str) -> None:
+def expect_heading(page: Page, text: str) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text(text)
 
 
@@ -48,7 +48,7 @@ def test_user_signs_in_with_a_key_and_signs_out(
     expect(signed_out.get_by_role("alert")).to_contain_text("key is invalid or has been revoked")
     key.fill(f"  {node.key} ")
     key.press("Enter")
-    heading(signed_out, "Your files are stored only on this node.")
+    expect_heading(signed_out, "Your files are stored only on this node.")
     press(signed_out, "Sign out")
     expect(key).to_be_visible()
     signed_out.reload()
@@ -61,7 +61,7 @@ def test_sign_in_link_works_once_and_is_removed_from_the_url(
     browser_errors.expect("401")
     link = client.post("/console/links").raise_for_status().json()["url"]
     signed_out.goto(link)
-    heading(signed_out, "Your files are stored only on this node.")
+    expect_heading(signed_out, "Your files are stored only on this node.")
     expect(signed_out).to_have_url(f"{node.url}/console/")
     press(signed_out, "Sign out")
     expect(signed_out.get_by_label("Key")).to_be_visible()
@@ -83,7 +83,7 @@ def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
 def test_console_can_be_navigated_by_keyboard(page: Page) -> None:
     go(page, "")
     page.reload()
-    heading(page, "Your files are stored only on this node.")
+    expect_heading(page, "Your files are stored only on this node.")
     page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
     page.keyboard.press("Enter")
@@ -119,7 +119,7 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     expect(more).to_be_focused()
     more.click()
     page.get_by_role("menuitem", name="Access").click()
-    heading(page, "Access")
+    expect_heading(page, "Access")
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
@@ -127,7 +127,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
 ) -> None:
     browser_errors.expect("ERR_|503|502")
     sign_in(signed_out, killable_node)
-    heading(signed_out, "Your files are stored only on this node.")
+    expect_heading(signed_out, "Your files are stored only on this node.")
     away = signed_out.get_by_text("The node is not responding")
     killable_node.kill()
     expect(away).to_be_visible()
