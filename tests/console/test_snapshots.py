@@ -19,7 +19,7 @@ def _only_two_files_to_change_and_no_snapshot(client: httpx.Client) -> None:
         put(client, f"/trip/{name}.txt", b"before")
 
 
-def take(client: httpx.Client, name: str) -> None:
+def create_snapshot(client: httpx.Client, name: str) -> None:
     client.post("/versions/snapshots", json={"name": name}).raise_for_status()
 
 
@@ -43,7 +43,7 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
 def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
     page: Page, client: httpx.Client
 ) -> None:
-    take(client, "Monday")
+    create_snapshot(client, "Monday")
     put(client, "/trip/plan.txt", b"after")
     delete(client, "/trip/list.txt")
     put(client, "/trip/new.txt", b"new")
@@ -65,7 +65,7 @@ def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
 def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
     page: Page, client: httpx.Client
 ) -> None:
-    take(client, "Tuesday")
+    create_snapshot(client, "Tuesday")
     delete(client, "/trip")
     open_and_wait_for_focus(page, "snapshots")
     page.get_by_role("button", name="More actions for Tuesday").focus()
@@ -87,7 +87,7 @@ def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
 def test_browsing_a_snapshot_shows_files_that_were_deleted_since(
     page: Page, client: httpx.Client
 ) -> None:
-    take(client, "Friday")
+    create_snapshot(client, "Friday")
     delete(client, "/trip")
     go(page, "snapshots")
     page.get_by_role("link", name="Browse Friday").click()
@@ -97,7 +97,7 @@ def test_browsing_a_snapshot_shows_files_that_were_deleted_since(
 def test_undoing_a_restore_keeps_files_that_others_wrote_since(
     page: Page, client: httpx.Client
 ) -> None:
-    take(client, "Saturday")
+    create_snapshot(client, "Saturday")
     put(client, "/trip/plan.txt", b"after")
     go(page, "snapshots")
     page.get_by_role("link", name="Changes since Saturday").click()
