@@ -26,7 +26,7 @@ WORDS = """() => {
 }"""
 
 
-def made_up(text: str) -> str:
+def pseudo_translate(text: str) -> str:
     """The text with a Cyrillic letter for each Latin one."""
     return re.sub("[A-Za-z]", lambda letter: chr(ord(letter[0]) - ord("A") + 0x410), text)
 
@@ -47,7 +47,7 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
     """A page in a Russian browser that receives the pseudo-translation."""
     english = json.loads((ROOT / "aeorsync/console/static/texts/en.json").read_text())
     texts = {
-        key: made_up(text) if isinstance(text, str) else {"other": made_up(text["other"])}
+        key: pseudo_translate(text) if isinstance(text, str) else {"other": pseudo_translate(text["other"])}
         for key, text in english.items()
     }
     texts["{0} item|items"] = {"many": "{0} штук"}
@@ -61,7 +61,7 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
 
 def english(page: Page, awaited: str) -> set[str]:
     """Wait for a text to appear, then return the page's words in Latin letters."""
-    expect(page.get_by_text(made_up(awaited)).first).to_be_attached()
+    expect(page.get_by_text(pseudo_translate(awaited)).first).to_be_attached()
     # Ignore addresses, versions, hashes and media types.
     text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(WORDS))
     words = set(re.findall("[A-Za-z]{2,}", text))
@@ -89,7 +89,7 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
         go(page, place)
         left[place] = english(page, awaited)
         for name in buttons:
-            page.get_by_role("button", name=made_up(name)).first.click()
+            page.get_by_role("button", name=pseudo_translate(name)).first.click()
             opened = page.get_by_role("dialog").or_(page.get_by_role("menu"))
             expect(opened).to_be_visible()
             left[name] = english(page, awaited)
