@@ -59,7 +59,7 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
         assert not window.troubles.unexpected()
 
 
-def english(page: Page, awaited: str) -> set[str]:
+def find_latin_words(page: Page, awaited: str) -> set[str]:
     """Wait for a text to appear, then return the page's words in Latin letters."""
     expect(page.get_by_text(pseudo_translate(awaited)).first).to_be_attached()
     # Ignore addresses, versions, hashes and media types.
@@ -87,12 +87,12 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
         ("files/1?show=0", "Type", ("New folder", "Trash and versions", "More actions for 1")),
     ):
         go(page, place)
-        left[place] = english(page, awaited)
+        left[place] = find_latin_words(page, awaited)
         for name in buttons:
             page.get_by_role("button", name=pseudo_translate(name)).first.click()
             opened = page.get_by_role("dialog").or_(page.get_by_role("menu"))
             expect(opened).to_be_visible()
-            left[name] = english(page, awaited)
+            left[name] = find_latin_words(page, awaited)
             page.keyboard.press("Escape")
             expect(opened).to_be_hidden()
     assert {place: words for place, words in left.items() if words} == {}
