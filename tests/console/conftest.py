@@ -130,7 +130,9 @@ def file_sizes(client: httpx.Client, folder: str) -> dict[str, int]:
     return {item["path"].removeprefix(f"{folder}/"): item["size"] for item in items}
 
 
-def create_conflict(client: httpx.Client, path: str, *texts: bytes, base: bytes | None = PLAN) -> None:
+def create_conflict(
+    client: httpx.Client, path: str, *texts: bytes, base: bytes | None = PLAN
+) -> None:
     """Create a conflict by writing concurrent versions. The last one is current."""
     seen = '""' if base is None else put(client, path, base)
     for text in texts or (ADAS_VERSION, BOBS_VERSION):

@@ -8,9 +8,9 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import (
     choose_row_action,
+    expect_text,
     open_and_wait_for_focus,
     press,
-    expect_text,
 )
 from tests.support.browser import (
     Troubles,

@@ -16,12 +16,12 @@ from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.console.conftest import (
     choose_row_action,
-    open_and_wait_for_focus,
     delete,
+    expect_text,
+    open_and_wait_for_focus,
     press,
     put,
     read,
-    expect_text,
 )
 from tests.support.browser import (
     Troubles,

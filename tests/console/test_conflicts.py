@@ -6,7 +6,18 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import ADAS_VERSION, BOBS_VERSION, PLAN, create_conflict, press, put, read, expect_text, file_sizes, conflict_paths
+from tests.console.conftest import (
+    ADAS_VERSION,
+    BOBS_VERSION,
+    PLAN,
+    conflict_paths,
+    create_conflict,
+    expect_text,
+    file_sizes,
+    press,
+    put,
+    read,
+)
 from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
@@ -79,7 +90,9 @@ def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, fold
     press(page, "Keep both files")
     expect_no_conflicts(page)
     names = file_sizes(client, folder)
-    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS_VERSION, BOBS_VERSION))
+    assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted(
+        (ADAS_VERSION, BOBS_VERSION)
+    )
     press(page.locator("#notices"), "Undo")
     expect(page.get_by_role("heading", name="both.txt")).to_be_visible()
     assert list(file_sizes(client, folder)) == ["both.txt"]
@@ -124,7 +137,13 @@ def test_phone_layout_shows_one_conflict_at_a_time(
 
 
 def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
-    create_conflict(client, f"{folder}/three.txt", ADAS_VERSION, BOBS_VERSION, PLAN.replace(b"rest", b"harvest"))
+    create_conflict(
+        client,
+        f"{folder}/three.txt",
+        ADAS_VERSION,
+        BOBS_VERSION,
+        PLAN.replace(b"rest", b"harvest"),
+    )
     open_conflicts(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")

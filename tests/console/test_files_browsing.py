@@ -7,7 +7,7 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import choose_row_action, delete, press, put, expect_text, file_sizes
+from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
 from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 

@@ -12,10 +12,10 @@ from playwright.sync_api import APIResponse, Page, Route, expect
 from tests.console.conftest import (
     choose_row_action,
     delete,
-    press,
-    put,
     expect_text,
     file_sizes,
+    press,
+    put,
 )
 from tests.support.browser import (
     Troubles,

@@ -10,9 +10,9 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.console.conftest import (
     delete,
+    expect_text,
     press,
     put,
-    expect_text,
 )
 from tests.support.browser import (
     audit,

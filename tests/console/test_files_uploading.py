@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
 from tests.console.conftest import (
+    expect_text,
+    file_sizes,
     press,
     put,
     read,
-    expect_text,
-    file_sizes,
 )
 from tests.support.browser import Troubles, altered, go, look, requests
 from tests.support.nodes import wait_until
@@ -122,9 +122,15 @@ def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
 
 def test_small_files_do_not_wait_for_large_ones(folder_page: Page, tmp_path: Path) -> None:
     folder_page.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
-    films = [write_random_file(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
+    films = [
+        write_random_file(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)
+    ]
     choose_uploads(
-        folder_page, "Files", *films, write_random_file(tmp_path / "y.txt", 10), write_random_file(tmp_path / "z.txt", 20)
+        folder_page,
+        "Files",
+        *films,
+        write_random_file(tmp_path / "y.txt", 10),
+        write_random_file(tmp_path / "z.txt", 20),
     )
     expect(
         upload_panel(folder_page).get_by_role("heading", name="2 of 6 files uploaded")
@@ -269,7 +275,9 @@ def test_after_a_reload_only_the_rest_is_sent(
             press(panel, "Select again")
         chooser.value.set_files(film)
         expect(uploaded_heading(folder_page, 1)).to_be_visible()
-    sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if UPLOAD_ROUTES.search(one.url)]
+    sent = [
+        int(one.headers["x-aeorsync-coming"]) for one in asked if UPLOAD_ROUTES.search(one.url)
+    ]
     assert 0 < sum(sent) < 3 * MIB
     assert file_sizes(client, folder) == {"film.bin": 10 * MIB}
     folder_page.reload()

@@ -8,7 +8,15 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import choose_row_action, create_conflict, make_key, press, put, expect_text, conflict_paths
+from tests.console.conftest import (
+    choose_row_action,
+    conflict_paths,
+    create_conflict,
+    expect_text,
+    make_key,
+    press,
+    put,
+)
 from tests.support.browser import Troubles, Window, go, look
 from tests.support.nodes import NodeProcess
 

@@ -7,7 +7,15 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, read, expect_text
+from tests.console.conftest import (
+    choose_row_action,
+    create_conflict,
+    delete,
+    expect_text,
+    press,
+    put,
+    read,
+)
 from tests.support.browser import audit, go, look
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png

@@ -8,8 +8,8 @@ from playwright.sync_api import Page, expect
 
 from tests.console.conftest import (
     create_conflict,
-    put,
     expect_text,
+    put,
 )
 from tests.support.browser import (
     go,

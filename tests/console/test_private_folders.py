@@ -8,7 +8,15 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import choose_row_action, delete, create_conflict, press, put, expect_text, file_sizes
+from tests.console.conftest import (
+    choose_row_action,
+    create_conflict,
+    delete,
+    expect_text,
+    file_sizes,
+    press,
+    put,
+)
 from tests.console.test_files_uploading import choose_uploads
 from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import press, put, expect_text, file_sizes
+from tests.console.conftest import expect_text, file_sizes, press, put
 from tests.support.browser import Troubles, audit, go
 
 
@@ -55,7 +55,9 @@ def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
     held: list[Route] = []
     signed_out.route(
         lambda asked: asked.partition("?")[0] == url,
-        lambda route: route.continue_() if route.request.is_navigation_request() else held.append(route),
+        lambda route: (
+            route.continue_() if route.request.is_navigation_request() else held.append(route)
+        ),
     )
     signed_out.goto(url)
     expect_text(signed_out, "Loading…")

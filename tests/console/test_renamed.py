@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import press, put, expect_text
+from tests.console.conftest import expect_text, press, put
 from tests.support.browser import go
 
 

@@ -9,7 +9,13 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import choose_row_action, open_and_wait_for_focus, press, put, expect_text
+from tests.console.conftest import (
+    choose_row_action,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
+    put,
+)
 from tests.support.browser import Window, go
 from tests.support.nodes import NodeProcess, pair, wait_until
 

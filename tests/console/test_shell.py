@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import press, put, expect_text
+from tests.console.conftest import expect_text, press, put
 from tests.support.browser import PHONE, Troubles, audit, go, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -6,7 +6,14 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import choose_row_action, open_and_wait_for_focus, delete, press, put, expect_text
+from tests.console.conftest import (
+    choose_row_action,
+    delete,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
+    put,
+)
 from tests.support.browser import audit, go
 
 

@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import choose_row_action, delete, press, put, read, expect_text
+from tests.console.conftest import choose_row_action, delete, expect_text, press, put, read
 from tests.support.browser import audit, go
 
 

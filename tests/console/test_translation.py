@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import create_conflict, put, expect_text
+from tests.console.conftest import create_conflict, expect_text, put
 from tests.support.browser import Window, go, sign_in
 from tests.support.nodes import NodeProcess
 
 ROOT = Path(__file__).parents[2]
-WORDS = """() => {
+PAGE_TEXT_SCRIPT = """() => {
     const own = (element) => [...element.childNodes].filter((one) => one.nodeType === 3)
         .map((one) => one.data);
     const labels = (element) => ["aria-label", "title", "placeholder", "alt", "data-label"]
@@ -47,7 +47,9 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
     """A page in a Russian browser that receives the pseudo-translation."""
     english = json.loads((ROOT / "aeorsync/console/static/texts/en.json").read_text())
     texts = {
-        key: pseudo_translate(text) if isinstance(text, str) else {"other": pseudo_translate(text["other"])}
+        key: pseudo_translate(text)
+        if isinstance(text, str)
+        else {"other": pseudo_translate(text["other"])}
         for key, text in english.items()
     }
     texts["{0} item|items"] = {"many": "{0} штук"}
@@ -63,7 +65,7 @@ def find_latin_words(page: Page, awaited: str) -> set[str]:
     """Wait for a text to appear, then return the page's words in Latin letters."""
     expect(page.get_by_text(pseudo_translate(awaited)).first).to_be_attached()
     # Ignore addresses, versions, hashes and media types.
-    text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(WORDS))
+    text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(PAGE_TEXT_SCRIPT))
     words = set(re.findall("[A-Za-z]{2,}", text))
     return words - {"aeorsync", "root"}
 

@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import open_and_wait_for_focus, press, expect_text
+from tests.console.conftest import expect_text, open_and_wait_for_focus, press
 from tests.support.browser import audit, look, sign_in
 from tests.support.nodes import NodeProcess
 
