@@ -146,7 +146,7 @@ def add_released_names(module_name: str) -> None:
     The type checker does not see these aliases, so our own code cannot use them.
     """
     names = vars(sys.modules[module_name])
-    names.update({old: names[new] for old, new in _RENAMED[module_name].items()})
+    names.update({old: names[new] for old, new in _RENAMED.get(module_name, {}).items()})
 
 
 def find(name: str) -> ModuleSpec | None:

@@ -78,7 +78,7 @@ class Compressor:
 
 
 class Decompressor:
-    """Decompresses a gzip stream, in pieces of at most `MAX_OUTPUT_SIZE` bytes to bound the memory."""
+    """Decompresses a gzip stream in pieces of at most `MAX_OUTPUT_SIZE` bytes, to limit memory."""
 
     def __init__(self) -> None:
         self._stream = zlib.decompressobj(_GZIP_WINDOW)

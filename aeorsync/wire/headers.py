@@ -214,7 +214,8 @@ def _octal_mode(text: str) -> int:
 
 def format_mode(*, is_executable: bool, closed: int = 0) -> str:
     """Return the mode of a file, or of a folder, which is executable."""
-    return f"{modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, closed):o}"
+    mode = modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE
+    return f"{modes.restrict_mode(mode, closed):o}"
 
 
 def format_path(path: str) -> str:

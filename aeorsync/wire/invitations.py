@@ -1,7 +1,7 @@
 """The messages between a machine with an invitation code and the node that issued it.
 
 POST /invitations/7/hello   HelloRequest -> HelloReply   messages of `core.auth.code_exchange`
-POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Invitee`, then `InvitationGrant`
+POST /invitations/7/take    TakeRequest -> TakeReply     encrypted `Invitee` and `InvitationGrant`
 """
 
 from uuid import UUID

@@ -77,5 +77,5 @@ def test_anything_but_a_single_gzip_stream_is_rejected(data: bytes) -> None:
 def test_truncated_gzip_stream_is_rejected() -> None:
     inflater = Decompressor()
     assert list(inflater.feed(gzip.compress(b"whole")[:-1])) == [b"whole"]
-    with pytest.raises(BadRequestError, match="cut off"):
+    with pytest.raises(BadRequestError, match="truncated"):
         inflater.finish()
