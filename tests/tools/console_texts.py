@@ -14,7 +14,8 @@ ENGLISH = STATIC / "texts/en.json"
 COMMENT = re.compile(r"/\*\*.*?\*/|(?<!\S)// [^\n]*", re.DOTALL)
 TEXT = re.compile(r"(?<![\w`$/.-])t`")
 COUNTED = re.compile(
-    r'(?<![.\w])some\((?:[^()"]|\((?:[^()]|\([^()]*\))*\))*?, "([a-z ]+)"(?:, "([a-z ]+)")?\)'
+    r'(?<![.\w])formatCount\((?:[^()"]|\((?:[^()]|\([^()]*\))*\))*?'
+    r', "([a-z ]+)"(?:, "([a-z ]+)")?\)'
 )
 SENTENCE = re.compile(r'(?<![\w"`})])["`][A-Z][a-z]+ [a-z]+[^"`\n]*')
 
