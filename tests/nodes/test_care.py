@@ -36,7 +36,7 @@ class Users:
                 body, path = BODIES[(number + who) % len(BODIES)], f"/files/w{who}/f{number % 3}"
                 answer = client.put(path, content=body)
                 # The node may request a retry if chunks were collected during the upload.
-                if answer.status_code == 503 and "send them again" in answer.text:
+                if answer.status_code == 503 and "upload it again" in answer.text:
                     answer = client.put(path, content=body)
                 self.note("put", answer.status_code == 201, answer.text)
 
