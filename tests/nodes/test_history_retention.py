@@ -67,7 +67,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
             leave = ("cluster", "leave", "--remove", "--yes", *old.asking)
             failed = run(*leave, code=1)
             assert b"everything" not in failed.stdout
-            assert b"no room on the disk" in b" ".join(failed.stdout.split())
+            assert b"not enough space on the disk" in b" ".join(failed.stdout.split())
             assert not old.get("/sync/leaving")["removed"]
             if gives_up:
                 advice = failed.stderr.decode().split()[-3:]
