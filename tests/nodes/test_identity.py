@@ -35,7 +35,7 @@ def test_unmounted_identity_volume_does_not_create_a_new_cluster(tmp_path: Path)
         node.put("/a", b"1")
     volume.rename(tmp_path / "elsewhere")
     volume.mkdir()
-    assert "see that this is mounted" in refused(data, *auth)
+    assert "check that the volume is mounted" in refused(data, *auth)
     assert "--auth file://PATH" in refused(data)  # the --auth setting was omitted
     assert list(volume.iterdir()) == []
     assert not (data / "signing.key").exists()
