@@ -73,7 +73,7 @@ def test_existing_signing_key_can_be_imported_into_an_identity_file(tmp_path: Pa
         key = node.key
     with NodeProcess(tmp_path / "other", *auth) as other:
         pass
-    assert "cuts off logins and peers" in refused(data, *auth)
+    assert "invalidates the logins and peers" in refused(data, *auth)
     import_key(data / "signing.key", data, *auth)
     with NodeProcess(data, *auth) as node, node.client(key) as client:
         assert client.get("/files/").status_code == 200
