@@ -77,7 +77,7 @@ def test_existing_signing_key_can_be_imported_into_an_identity_file(tmp_path: Pa
     import_key(data / "signing.key", data, *auth)
     with NodeProcess(data, *auth) as node, node.client(key) as client:
         assert client.get("/files/").status_code == 200
-    assert "cuts off logins and peers" in refused(other.data, *auth)
+    assert "invalidates the logins and peers" in refused(other.data, *auth)
 
 
 def test_node_with_an_imported_key_does_not_fetch_the_old_key_by_joining(tmp_path: Path) -> None:
