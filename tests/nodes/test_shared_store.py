@@ -164,7 +164,7 @@ def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_n
     assert "the node is still running" in aeorsync(*words, code=Exit.DATA_LOCKED, **KEYS).stderr
     first.stop()
     aeorsync(*words, **KEYS)
-    assert "cuts off logins and peers" in refused()
+    assert "invalidates the logins and peers" in refused()
     first.start()
     assert first.paths() == set()
 
