@@ -364,7 +364,7 @@ def test_store_without_its_head_is_not_treated_as_empty(
     shutil.copytree(sound[0], folder)
     with closing(sqlite3.connect(folder / "meta.sqlite3")) as db, db:
         db.execute("DELETE FROM notes WHERE space = 'head'")
-    with pytest.raises(StartupError, match="its head is gone"):
+    with pytest.raises(StartupError, match="its head is missing"):
         open_folder(DataFolder(folder), 1)
 
 
