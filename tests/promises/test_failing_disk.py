@@ -30,7 +30,7 @@ from tests.tools.folders.clients import FolderProcess
 
 MANY = 200
 NO_ROOM = (
-    "no room",
+    "not enough space",
     "No space left on device",
     "database or disk is full",
     "File too large",
