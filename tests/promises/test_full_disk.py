@@ -58,7 +58,7 @@ def test_file_that_does_not_fit_blocks_no_others_and_arrives_once_there_is_space
         a.delete("/files/gone").raise_for_status()
         wait_until(lambda: has(b, "small") and has(b, "gone", 404))
         assert peer_of(b)["awaited_bytes"] == len(BIG)
-        assert "/big: no room on the disk" in str(peer_of(b)["sync_status"])
+        assert "/big: not enough space on the disk" in str(peer_of(b)["sync_status"])
         assert f'awaited_bytes{{peer="{nodes[0].node_id}"}} 5' in b.get("/metrics").text
         refused = b.put("/files/mine", content=BIG)
         assert (refused.status_code, refused.json()["code"]) == (507, "DISK_FULL")
