@@ -110,7 +110,7 @@ def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
         (folder / "small").write_bytes(BODY)
         done = subprocess.run(sync, check=False, capture_output=True, text=True)
         assert done.returncode == 31, done.stderr
-        assert "problem big: the server refused it: no room on the disk" in done.stdout
+        assert "problem big: the server refused it: not enough space on the disk" in done.stdout
         assert [entry.name for entry in client.list("/f")] == ["small"]
         with node.client() as http:  # no part of the oversized file was stored
             assert http.get("/system/stats").json()["sizes"]["chunk_bytes"] < 1_000_000
