@@ -26,5 +26,5 @@ def test_first_start_that_left_only_a_journal_starts_over(tmp_path: Path) -> Non
     (tmp_path / "meta.sqlite3").rename(tmp_path / "notes.txt")
     for ours in set(tmp_path.iterdir()) - {tmp_path / "notes.txt"}:
         shutil.rmtree(ours) if ours.is_dir() else ours.unlink()
-    with pytest.raises(StartupError, match="holds other files"):
+    with pytest.raises(StartupError, match="contains other files"):
         folder.check()
