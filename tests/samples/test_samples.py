@@ -45,7 +45,7 @@ def test_node_refuses_to_start_with_a_missing_or_different_signing_key(sample: S
     file = sample.node / "signing.key"
     key = file.read_bytes()
     file.unlink()
-    with pytest.raises(NodeFailedError, match=r"signing\.key is gone; nothing was changed"):
+    with pytest.raises(NodeFailedError, match=r"signing\.key is missing; nothing was changed"):
         NodeProcess(sample.node)
     assert not file.exists()
     file.write_bytes(key)
