@@ -42,7 +42,7 @@ MOMENTS: Final = ("load", "load", "load", "start", "gc", "snapshot", "drain")
 WORK: Final = 8
 """Writes that are acknowledged between two kills, at least."""
 _QUIET_S: Final = 180.0
-_ON_ITS_WAY: Final = "its tree is not here"
+_ON_ITS_WAY: Final = "its tree is missing on this node"
 
 
 @dataclass
