@@ -238,7 +238,7 @@ async def test_invalid_peer_data_is_reported_in_the_link_status(
         await settled(link, peer)
         put(ours, "/b", b"b")
         peer.node = lambda body: body + b"\0"
-        with pytest.raises(AeorError, match="nobody asked for"):
+        with pytest.raises(AeorError, match="was not requested"):
             await link.repairs.wait_for_repair()
         await until(lambda: status(link).last_error)
         assert "nobody asked for" in status(link).last_error
