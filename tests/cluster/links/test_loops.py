@@ -241,7 +241,7 @@ async def test_invalid_peer_data_is_reported_in_the_link_status(
         with pytest.raises(AeorError, match="was not requested"):
             await link.repairs.wait_for_repair()
         await until(lambda: status(link).last_error)
-        assert "nobody asked for" in status(link).last_error
+        assert "was not requested" in status(link).last_error
 
 
 async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
