@@ -305,7 +305,7 @@ def test_broken_stream_ends_the_cycle_and_the_next_cycle_recovers(
 @pytest.mark.parametrize(
     ("frame", "error", "words"),
     [
-        (encode_chunk(bytes(32), Codec.RAW, 1, b"x"), BadRequestError, "nobody asked for"),
+        (encode_chunk(bytes(32), Codec.RAW, 1, b"x"), BadRequestError, "was not requested"),
         (encode(framing.Kind.ERROR, pack({"error": "disk gone"})), UnavailableError, "disk gone"),
     ],
     ids=["a strange chunk", "the peer gives up"],
