@@ -253,7 +253,7 @@ def test_delta_against_an_unrequested_base_ends_the_cycle(
     other = put(ours, "/mine", noise(5000, 9)).content.refs[:32]
     willing.deltas = lambda delta: encode_delta(delta._replace(bases=(other,)))
     put_large(theirs, "/f", EDITED)
-    with pytest.raises(BadRequestError, match="nobody named"):
+    with pytest.raises(BadRequestError, match="was not offered"):
         cycle(ours, willing)
     assert get(ours, "/f") == OLD
 
