@@ -78,7 +78,7 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
         ("token", httpx.ConnectError("refused"), UNREACHABLE, "refused"),
         ("token", httpx.ReadTimeout("slow"), UNREACHABLE, "in time"),
         ("token", answer(503, b'{"status":"starting"}'), UNREACHABLE, "503"),
-        ("token", answer(200, b"<html>"), REFUSED, "broken answer"),
+        ("token", answer(200, b"<html>"), REFUSED, "malformed response"),
         ("join", answer(403, b'{"error":"no root"}'), REFUSED, "no root"),
         ("join", welcome("???"), REFUSED, "key"),
         ("join", welcome("c2hvcnQ="), REFUSED, "key"),
