@@ -276,7 +276,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
     room = ours.store.disk_space = SmallRoom(MIB // 3)
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().awaited_bytes == MIB)
-        assert "no room" in status(link).last_error
+        assert "not enough space" in status(link).last_error
         asked, room.free = peer.count("/sync/diff"), 10 * MIB
         await until(lambda: link.peer_state().awaited_bytes == 0)
         assert (list(files(ours)), status(link).last_error) == (["/big"], None)
