@@ -123,7 +123,7 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
     report = cycle(ours, peer)
     assert files(ours) == small
     assert (report.problem_count, report.awaited) == (1, len(big))
-    assert "/big: no room on the disk of this node: 3.1 MB needed, 1.9 MB free" in (
+    assert "/big: not enough space on the disk of this node: 3.1 MB needed, 1.9 MB free" in (
         report.problem_summary or ""
     )
     assert not any(row.size > 20_000 for row in ours.store.chunk_rows(b"", 1000))
