@@ -97,7 +97,7 @@ class Wire:
     def _hung_up(self, crash: CrashedError) -> BaseException:
         return crash if crash.disk is self._asker else UnavailableError("it died")
 
-    async def diff(
+    async def fetch_changes(
         self,
         cursor: str | None,
         paths: Sequence[str] | None,
