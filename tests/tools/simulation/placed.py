@@ -158,7 +158,7 @@ class PlacedWire(Wire):
         self._run = run
         self._from, self._to = asker, server
 
-    async def chunks(
+    async def fetch_chunks(
         self,
         ids: Sequence[bytes],
         take: ChunkReceiver,
@@ -167,7 +167,7 @@ class PlacedWire(Wire):
     ) -> set[bytes]:
         if manner is None and self._to.placement.is_limited:
             await self._to.source.fetch_chunks(ids)
-        return await super().chunks(ids, take, None, bases)
+        return await super().fetch_chunks(ids, take, None, bases)
 
     async def call(self, method: str, path: str, body: bytes, *, deadline_s: float) -> bytes:
         del deadline_s

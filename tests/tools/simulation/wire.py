@@ -131,7 +131,7 @@ class Wire:
             [parse_chunk(frame.payload) for frame in frames if frame.kind is Kind.CHUNK],
         )
 
-    async def chunks(
+    async def fetch_chunks(
         self,
         ids: Sequence[bytes],
         take: ChunkReceiver,
