@@ -156,7 +156,7 @@ class Wire:
         await take(held)
         return set(ids) - {chunk.id for chunk in held}
 
-    async def nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
+    async def fetch_tree_nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
         if not self._given.is_everything:
             raise NotFoundError("a part has no tree")
 
