@@ -49,7 +49,7 @@ class Wire:
         self.encoding = Encoding.ZSTD
         self._server = server
 
-    async def diff(
+    async def fetch_changes(
         self,
         cursor: str | None,
         paths: Sequence[str] | None,
