@@ -77,7 +77,7 @@ class Wire:
         chunks = [parse_chunk(frame.payload) for frame in along]
         return DiffPage(header, [pack(items)] if items else [], end, chunks)
 
-    async def chunks(
+    async def fetch_chunks(
         self,
         ids: Sequence[bytes],
         take: ChunkReceiver,
