@@ -137,7 +137,7 @@ class Lender:
         self.is_damaged = is_damaged
         self.asked = 0
 
-    async def chunks(self, ids: Sequence[bytes], take: Any, manner: str) -> None:
+    async def fetch_chunks(self, ids: Sequence[bytes], take: Any, manner: str) -> None:
         assert manner in {"own", "held"}
         self.asked += len(ids)
         found = [name for name in ids if name in self._held]
