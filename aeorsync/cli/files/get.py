@@ -185,7 +185,7 @@ class _Downloader:
         from aeorsync.core.private.seals import MarkedId  # noqa: PLC0415  # loads the ciphers
 
         for inside, state in list(found.items()):
-            if problem := MarkedId.parse(state.version).flaw:
+            if problem := MarkedId.parse(state.version).invalid_reason:
                 del found[inside]
                 self._report.record_forged(scope.absolute(inside), f"forged: {problem}")
 

@@ -56,7 +56,7 @@ def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
 
 def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest:
     """Return the commit that writes an existing version again."""
-    if flaw := MarkedId.parse(version.version).flaw:
+    if flaw := MarkedId.parse(version.version).invalid_reason:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
         raise BadRequestError(f"{path}: to restore the folder with this name, delete the file")

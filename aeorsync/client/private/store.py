@@ -136,7 +136,7 @@ class EncryptedStore:
         if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
         return replace(
-            listed, version=str(MarkedId(strip_mark(listed.version), {}, flaw=REPLAYED))
+            listed, version=str(MarkedId(strip_mark(listed.version), {}, invalid_reason=REPLAYED))
         )
 
     async def look_up(
@@ -326,14 +326,14 @@ def authentication_error(path: str, flaw: str) -> AeorError:
 
 def require_authentic(path: str, version: Loser) -> Loser:
     """Return a version from `PrivateServer`, or raise if it failed authentication."""
-    if flaw := MarkedId.parse(version.version).flaw:
+    if flaw := MarkedId.parse(version.version).invalid_reason:
         raise authentication_error(path, flaw)
     return version
 
 
 def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
     """Convert an entry from `PrivateServer`, taking the node's timestamps from ``node_entry``."""
-    if flaw := MarkedId.parse(listed.version or "").flaw:
+    if flaw := MarkedId.parse(listed.version or "").invalid_reason:
         return replace(_forged_entry(node_entry, listed.path, flaw), etag=listed.etag)
     entry = Entry(
         path=listed.path,

@@ -148,11 +148,11 @@ class MarkedId(NamedTuple):
     text: str
     history: History
     mode: int = 0
-    flaw: str = ""  # why the seal is invalid, if so; the history is then empty
+    invalid_reason: str = ""  # why the seal is invalid, if so; the history is then empty
 
     def __str__(self) -> str:
-        if self.flaw:
-            return f"{self.text}{_MARK}{_INVALID_PREFIX}{self.flaw}"
+        if self.invalid_reason:
+            return f"{self.text}{_MARK}{_INVALID_PREFIX}{self.invalid_reason}"
         packed = _encode((self.mode, sorted(self.history.items())))
         return f"{self.text}{_MARK}{base64.urlsafe_b64encode(packed).decode()}"
 
@@ -163,7 +163,7 @@ class MarkedId(NamedTuple):
         if not mark:
             return cls(marked, {})
         if rest.startswith(_INVALID_PREFIX):
-            return cls(text, {}, flaw=rest[1:])
+            return cls(text, {}, invalid_reason=rest[1:])
         shape = tuple[int, list[tuple[int, int]]]
         try:
             mode, edits = msgspec.msgpack.decode(base64.urlsafe_b64decode(rest), type=shape)

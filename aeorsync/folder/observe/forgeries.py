@@ -132,7 +132,7 @@ def _find_forged(
     has_tombstones = bool(tombstones)
     for path, state in remote_states.items():
         marks, losers = _marked_versions(state), state.losers if state else ()
-        if flaw := next((mark.flaw for mark in marks if mark.flaw), ""):
+        if flaw := next((mark.invalid_reason for mark in marks if mark.invalid_reason), ""):
             forged[path] = flaw
         if flaw or path in exempt:
             continue

@@ -111,8 +111,8 @@ def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
         assert MarkedId.parse(str(MarkedId(said, history, 0o600))) == MarkedId(
             said, history, 0o600
         )
-        assert MarkedId.parse(str(MarkedId(said, history, flaw="bad"))) == MarkedId(
-            said, {}, flaw="bad"
+        assert MarkedId.parse(str(MarkedId(said, history, invalid_reason="bad"))) == MarkedId(
+            said, {}, invalid_reason="bad"
         )
 
 
