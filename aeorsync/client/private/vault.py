@@ -163,7 +163,7 @@ def open_slots(
     """Return the folder key and the slot that the derived keys unlock. See `unlock`."""
     for stored_slot in slots:
         try:
-            key = stored_slot.slot.open(stretched)
+            key = stored_slot.slot.unwrap_key(stretched)
         except ForgedError as error:
             raise ForgedError(f"{root} cannot be opened: {error.message}") from error
         if key is not None and key.id == kdf.key:

@@ -103,7 +103,7 @@ class KeySlot(msgspec.Struct, frozen=True):
         )
         return cls(derived.check, nonce, box, key.encrypt("label", label.encode()))
 
-    def open(self, derived: PassphraseKeys) -> FolderKey | None:
+    def unwrap_key(self, derived: PassphraseKeys) -> FolderKey | None:
         """Return the folder's key; None if this is not the slot of that passphrase."""
         if not hmac.compare_digest(self.check, derived.check):
             return None

@@ -90,10 +90,10 @@ def test_newer_format_is_reported_as_such():
 def test_a_slot_is_opened_only_by_the_passphrase_that_its_check_names():
     ours = PassphraseKeys(b"c" * 32, b"w" * 32)
     slot = KeySlot.make(KEY, ours, "first", bytes(24))
-    assert slot.open(ours).secret == KEY.secret
-    assert slot.open(ours._replace(check=b"d" * 32)) is None
+    assert slot.unwrap_key(ours).secret == KEY.secret
+    assert slot.unwrap_key(ours._replace(check=b"d" * 32)) is None
     with pytest.raises(ForgedError):
-        msgspec.structs.replace(slot, box=slot.box[::-1]).open(ours)
+        msgspec.structs.replace(slot, box=slot.box[::-1]).unwrap_key(ours)
 
 
 @settings(max_examples=25)
