@@ -283,7 +283,7 @@ async def _slot_file(
     if not _is_utf8(passphrase):  # it would not work on other machines
         raise BadRequestError(NOT_UTF8_MESSAGE)
     stretched = await blocking.run(kdf.derive_keys, passphrase)
-    slot = KeySlot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
+    slot = KeySlot.wrap_key(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
     path = f"{store_path(root)}/{layout.KEYS_DIR}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}
 

@@ -89,7 +89,7 @@ def test_newer_format_is_reported_as_such():
 
 def test_a_slot_is_opened_only_by_the_passphrase_that_its_check_names():
     ours = PassphraseKeys(b"c" * 32, b"w" * 32)
-    slot = KeySlot.make(KEY, ours, "first", bytes(24))
+    slot = KeySlot.wrap_key(KEY, ours, "first", bytes(24))
     assert slot.unwrap_key(ours).secret == KEY.secret
     assert slot.unwrap_key(ours._replace(check=b"d" * 32)) is None
     with pytest.raises(ForgedError):

@@ -18,7 +18,7 @@ FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
 def vectors():
     key = FolderKey(bytes(range(32)))
     kdf, passphrase = Kdf(1, key.id, bytes(range(16))), "grüne Wiese"
-    slot = KeySlot.make(key, kdf.derive_keys(passphrase), "first", bytes(range(24)))
+    slot = KeySlot.wrap_key(key, kdf.derive_keys(passphrase), "first", bytes(range(24)))
     plain, history = b"Dear diary\n", {0: 1_800_000_000_000, 7: 1_800_000_000_001}
     data, edits = key.to_chunk(plain), sorted(history.items())
     ids, when = seals.pieces_hash([chunk_id(data)]), 1_800_000_000_123_456_789
