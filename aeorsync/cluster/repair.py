@@ -208,7 +208,7 @@ class _Repair:
     def _compare_roots(self) -> None:
         with self.context.repository.view() as view:
             for descent, tree in self._descents_with_trees(view):
-                self._filter_differences(descent.begin(tree))
+                self._filter_differences(descent.compare_roots(tree))
 
     def _compare(self, response: TreeNodesResponse) -> list[KeyedEntry]:
         """Process the tree nodes of a response; return the peer's entries that differ."""

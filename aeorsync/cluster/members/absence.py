@@ -576,7 +576,7 @@ async def _diff_tree_with_peer(
         with repository.view() as view:
             ours = repository.trees.ours(view.head)[which]
             if not bodies:
-                take(view, descent.begin(ours))
+                take(view, descent.compare_roots(ours))
             for name, body in bodies.items():
                 take(view, descent.compare_node(name, body, ours))
 

@@ -121,7 +121,7 @@ class RemoteTreeWalk:
         if root != EMPTY_ROOT:
             self._mark_wanted(TreePosition(root), _ROOT_LEVEL)
 
-    def begin(self, ours: LocalTree) -> Iterator[Difference]:
+    def compare_roots(self, ours: LocalTree) -> Iterator[Difference]:
         """Compare the roots, and return the differences known from them alone; call this first."""
         if self._root == ours.root:
             self._wanted.clear()

@@ -20,7 +20,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     """Check a descent against a direct comparison and return what it requested."""
     shelf, exchanges = Shelf(), []
     tree, descent = LocalTree(shelf.grow(ours), shelf.read), RemoteTreeWalk(shelf.grow(theirs))
-    found = list(descent.begin(tree))
+    found = list(descent.compare_roots(tree))
     while names := descent.needed_node_ids(limit):
         exchanges.append(names)
         for name in names:
@@ -82,7 +82,7 @@ def test_request_limit_bounds_memory_use() -> None:
     shelf = Shelf()
     tree = LocalTree(EMPTY_ROOT, shelf.read)
     descent = RemoteTreeWalk(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
-    list(descent.begin(tree))
+    list(descent.compare_roots(tree))
     while names := descent.needed_node_ids(4):
         for name in names:
             list(descent.compare_node(name, shelf.nodes[name], tree))
@@ -93,7 +93,7 @@ def test_missing_node_skips_only_its_subtree() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = LocalTree(EMPTY_ROOT, shelf.read), RemoteTreeWalk(theirs)
     found = [
-        *descent.begin(tree),
+        *descent.compare_roots(tree),
         *descent.compare_node(theirs, shelf.nodes[theirs], tree),
     ]
     lost = child_positions(TreePosition(theirs), shelf.read(theirs))[0]
