@@ -216,7 +216,7 @@ class _Repair:
         with self.context.repository.view() as view:
             for descent, tree in self._descents_with_trees(view):
                 for name in filter(descent.needs_node, response.missing):
-                    descent.forget(name)
+                    descent.abandon_subtree(name)
                 for name, body in response.bodies.items():
                     if descent.needs_node(name):
                         try:

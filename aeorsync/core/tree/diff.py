@@ -139,7 +139,7 @@ class RemoteTreeWalk:
         """Whether this node is needed and has not been received yet."""
         return name in self._level_of
 
-    def forget(self, name: bytes) -> None:
+    def abandon_subtree(self, name: bytes) -> None:
         """Abandon a node that the peer cannot deliver, together with its subtree."""
         self._wanted[self._level_of.pop(name)].pop(name)
 

@@ -98,7 +98,7 @@ def test_missing_node_skips_only_its_subtree() -> None:
     ]
     lost = child_positions(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.needed_node_ids(10)[0] == lost.name
-    descent.forget(lost.name)
+    descent.abandon_subtree(lost.name)
     while names := descent.needed_node_ids(10):
         for name in names:
             found += descent.compare_node(name, shelf.nodes[name], tree)
