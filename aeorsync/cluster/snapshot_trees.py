@@ -153,7 +153,7 @@ class SnapshotTreeFetcher:
             try:
                 response = await remote.fetch_tree_nodes(sorted(missing))
                 for name, body in response.bodies.items():
-                    descent.check(name, body)
+                    descent.check_needed_node(name, body)
             except AeorError as error:
                 _log.info(
                     "tree nodes could not be fetched from a peer",

@@ -143,7 +143,7 @@ class RemoteTreeWalk:
         """Abandon a node that the peer cannot deliver, together with its subtree."""
         self._wanted[self._level_of.pop(name)].pop(name)
 
-    def check(self, name: bytes, body: bytes) -> None:
+    def check_needed_node(self, name: bytes, body: bytes) -> None:
         """Check a needed node against its name, its position and the rules of the tree."""
         check_node(body, self._wanted[self._level_of[name]][name])
 
