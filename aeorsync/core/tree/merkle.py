@@ -127,7 +127,7 @@ class _EditState:
             return made
         return EMPTY_NODE if name == EMPTY_ROOT else self.read(name)
 
-    def make(self, level: int, keys: list[bytes], values: list[bytes]) -> bytes:
+    def make_node(self, level: int, keys: list[bytes], values: list[bytes]) -> bytes:
         """Make a node and return the reference its parent keeps."""
         count = len(keys) if level == 0 else sum(child_count(ref) for ref in values)
         return child_ref(self.add(Node(level, keys, values)), count)
@@ -308,7 +308,7 @@ class _NodeSplitter:
 
     def flush(self) -> None:
         if self._keys:
-            ref = self._work.make(self._level, self._keys, self._values)
+            ref = self._work.make_node(self._level, self._keys, self._values)
             self.cut[self._keys[-1]] = ref
             self._keys, self._values, self._key_bytes = [], [], 0
 
