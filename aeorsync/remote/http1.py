@@ -217,7 +217,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._wake_waiter()
 
     def _buffer_long_body(self, rest: LongBodyBuffer, nbytes: int) -> None:
-        rest.note(nbytes)
+        rest.record_received(nbytes)
         if rest.needs_draining:
             self._flush_long_body()
         elif not self._has_timer:

@@ -62,7 +62,7 @@ class LongBodyBuffer:
         self._buffer = memoryview(bytearray(buffer_size))
         self._size = 0
 
-    def note(self, size: int) -> None:
+    def record_received(self, size: int) -> None:
         """Record that ``size`` bytes were written to the free part of the buffer."""
         self._size += size
         self.remaining -= size

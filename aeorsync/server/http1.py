@@ -600,7 +600,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         """Process the bytes that were written to the buffer."""
         self.last_read_at = self._connection.loop.time()
-        self._rest.note(nbytes)
+        self._rest.record_received(nbytes)
         if self._rest.needs_draining:
             self._flush()
             if not self._rest.remaining:
