@@ -323,7 +323,7 @@ class Client:
 
     def _reset_after_fork(self) -> None:
         """After a fork, replace the parent's connections and thread with new ones."""
-        self.portal.leave(self.inner)
+        self.portal.prevent_finalization(self.inner)
         self.inner, self.portal = self._create_inner(), Portal()
 
     @property

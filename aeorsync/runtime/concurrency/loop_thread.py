@@ -39,7 +39,7 @@ class Portal:
         """Whether the portal was inherited from the parent process through a fork."""
         return self._process != os.getpid()
 
-    def leave(self, *others: object) -> None:
+    def prevent_finalization(self, *others: object) -> None:
         """Prevent this portal and the objects that use it from being finalized in this process."""
         _inherited_objects.extend((self, *others))
 
@@ -81,7 +81,7 @@ class Portal:
         such as during garbage collection.
         """
         if self.is_inherited_by_fork:
-            self.leave(*users)
+            self.prevent_finalization(*users)
             return
         loop = self._loop  # read without the lock, which this thread may already hold
         if loop is None or loop.is_closed():
