@@ -102,10 +102,10 @@ class _BlockingIterator(Generator[T, None, None]):
     def close(self) -> None:
         """Close the iterator."""
         self._items = iter(())
-        self._portal.end(self._source.aclose, self._source)
+        self._portal.close_resource(self._source.aclose, self._source)
 
     def __del__(self) -> None:
-        self._portal.end(self._source.aclose, self._source, waits=False)
+        self._portal.close_resource(self._source.aclose, self._source, waits=False)
 
 
 async def _next_batch(source: BatchedIterator[T]) -> Sequence[T] | None:
@@ -245,13 +245,13 @@ class Reader(io.RawIOBase):
         """Release the connection. Calling this more than once has no effect."""
         if not self.closed:
             super().close()
-            self._portal.end(partial(_exit_download, self._manager), self._manager, self._download)
+            self._portal.close_resource(partial(_exit_download, self._manager), self._manager, self._download)
 
     def __del__(self) -> None:
         if not self.closed and hasattr(self, "_download"):
             super().close()
             leave = partial(_exit_download, self._manager)
-            self._portal.end(leave, self._manager, self._download, waits=False)
+            self._portal.close_resource(leave, self._manager, self._download, waits=False)
 
 
 async def _read_piece(download: Download, at: int) -> bytes:

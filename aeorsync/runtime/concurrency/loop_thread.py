@@ -71,7 +71,7 @@ class Portal:
             pending.cancel()
             raise
 
-    def end(
+    def close_resource(
         self, closing: Callable[[], Coroutine[Any, Any, None]], *users: object, waits: bool = True
     ) -> None:
         """Close a resource that this portal opened, unless its loop is already closed.
