@@ -39,7 +39,7 @@ class QueueWorker(Protocol):
     def create_future(self) -> Future[Any]:
         """Return a future for ``serve`` to complete."""
 
-    def call(self) -> None:
+    def notify(self) -> None:
         """Tell the worker that an item was put into the queue."""
 
     def join(self) -> None:
@@ -74,7 +74,7 @@ class _QueueThread:
     def create_future(self) -> Future[Any]:
         return Future()
 
-    def call(self) -> None:
+    def notify(self) -> None:
         pass
 
     def join(self) -> None:

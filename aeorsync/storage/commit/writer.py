@@ -206,7 +206,7 @@ class Writer:
                 future.set_exception(UnavailableError("this node is shutting down"))
                 return future
             self._queue.put(_Operation(run, future, alone, by))
-        self._worker.call()
+        self._worker.notify()
         return future
 
     def run_detached(
@@ -284,7 +284,7 @@ class Writer:
         with self._close_lock:
             self._is_closed = True
             self._queue.put(None)
-        self._worker.call()
+        self._worker.notify()
         self._worker.join()
 
     def _has_work(self) -> bool:

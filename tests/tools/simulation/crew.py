@@ -78,7 +78,7 @@ class InlineAttendant:
     def create_future(self) -> "Future[Any]":
         return Light()
 
-    def call(self) -> None:
+    def notify(self) -> None:
         if self._is_busy:
             return
         self._is_busy = True
@@ -118,7 +118,7 @@ class _Promise(Future[Any]):
 
     def result(self, timeout: float | None = None) -> Any:
         if not self.done():
-            self._attendant.call()
+            self._attendant.notify()
         return super().result(0 if timeout is None else timeout)
 
 
@@ -136,10 +136,10 @@ class DelayedAttendant(InlineAttendant):
 
     def call_later(self) -> None:
         """Serve when a thread would have woken up."""
-        self._crew.later(self.call)
+        self._crew.later(self.notify)
 
     def join(self) -> None:
-        self.call()
+        self.notify()
 
 
 class _Outer:
@@ -148,7 +148,7 @@ class _Outer:
     def __init__(self, inner: DelayedAttendant) -> None:
         self._inner = inner
         self.create_future = inner.create_future
-        self.call = inner.call_later
+        self.notify = inner.call_later
         self.join = inner.join
 
 
