@@ -147,7 +147,7 @@ class ElasticThreadPool:
                 self._changed.wait()
                 self._idle -= 1
 
-    def leave(self) -> None:
+    def begin_remote_wait(self) -> None:
         """Count the current thread as waiting for a remote server."""
         with self._changed:
             self._waiting += 1
@@ -228,7 +228,7 @@ def waiting_for_remote() -> Iterator[None]:
     if pool is None:
         yield
         return
-    pool.leave()
+    pool.begin_remote_wait()
     try:
         yield
     finally:
