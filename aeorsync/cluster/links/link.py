@@ -161,7 +161,7 @@ class Link:
             await blocking.run(self._book.save, record)
             self.record = record
             self._ahead = None
-            self.throttle.change(self._bandwidth_limit * 1000)
+            self.throttle.set_rate(self._bandwidth_limit * 1000)
         if self.context.roster is not None:
             self.context.roster.notify_changed()
 

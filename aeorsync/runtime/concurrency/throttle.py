@@ -25,7 +25,7 @@ class Throttle:
         """Allow ``rate`` bytes per second. 0 means unlimited."""
         self._bucket = TokenBucket(rate, 0.0)
 
-    def change(self, rate: int) -> None:
+    def set_rate(self, rate: int) -> None:
         """Use another rate from now on, also for tasks that are waiting already."""
         self._bucket.change(rate, _now())
 

@@ -39,7 +39,7 @@ async def test_removing_the_limit_releases_waiting_tasks(
     waiting = asyncio.create_task(throttle.wait_for_bandwidth(1_000_000))
     await asyncio.sleep(0.05)
     assert not waiting.done()
-    throttle.change(0)
+    throttle.set_rate(0)
     async with asyncio.timeout(1):
         await waiting
 
