@@ -27,7 +27,7 @@ class Throttle:
 
     def set_rate(self, rate: int) -> None:
         """Use another rate from now on, also for tasks that are waiting already."""
-        self._bucket.change(rate, _now())
+        self._bucket.set_rate(rate, _now())
 
     async def wait_for_bandwidth(self, size: int, timer: asyncio.Timeout | None = None) -> None:
         """Wait until ``size`` bytes are paid for. Call this after transferring them.
@@ -62,7 +62,7 @@ class TokenBucket:
         self._level = rate * BURST_S
         self._at = now
 
-    def change(self, rate: float, now: float) -> None:
+    def set_rate(self, rate: float, now: float) -> None:
         """Use another rate from now on; a debt remains, unless the new rate is unlimited."""
         self._refill(now)
         self._rate = rate

@@ -95,12 +95,12 @@ def test_rate_change_applies_immediately_and_keeps_the_debt() -> None:
     bucket = TokenBucket(100, 0.0)
     bucket.consume(1025, 0.0)
     assert bucket.wait_s(0.0) == 10
-    bucket.change(1000, 5.0)
+    bucket.set_rate(1000, 5.0)
     assert bucket.wait_s(5.0) == 0.5
-    bucket.change(0, 5.0)
+    bucket.set_rate(0, 5.0)
     bucket.consume(10**9, 5.0)
     assert bucket.wait_s(5.0) == 0
-    bucket.change(100, 5.0)
+    bucket.set_rate(100, 5.0)
     bucket.consume(100, 5.0)
     assert bucket.wait_s(5.0) == 1
 
