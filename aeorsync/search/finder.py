@@ -137,7 +137,7 @@ class Finder:
             cursor = SearchCursor(after_names, after_texts)
         return found, cursor if cursor.names or cursor.texts else None
 
-    def content(self, text: int) -> bytes:
+    def content_hash(self, text: int) -> bytes:
         """Return the hash of the content that a text was read from."""
         [[content]] = self._index.execute("SELECT hash FROM texts WHERE id = ?", (text,))
         return bytes(content[:HASH_SIZE])

@@ -169,7 +169,7 @@ def _current_match(
     entry = current_item(node, view, from_key(found.key), access)
     if entry is None:
         return None
-    if found.text is not None and entry.content_hash != finder.content(found.text).hex():
+    if found.text is not None and entry.content_hash != finder.content_hash(found.text).hex():
         return None
     return Match(
         entry=entry,
