@@ -245,7 +245,9 @@ class Reader(io.RawIOBase):
         """Release the connection. Calling this more than once has no effect."""
         if not self.closed:
             super().close()
-            self._portal.close_resource(partial(_exit_download, self._manager), self._manager, self._download)
+            self._portal.close_resource(
+                partial(_exit_download, self._manager), self._manager, self._download
+            )
 
     def __del__(self) -> None:
         if not self.closed and hasattr(self, "_download"):

@@ -90,7 +90,7 @@ class IndexUpdater:
             return self._extract_due_texts(position.seq) or bool(self._worker.call("tidy"))
         return True
 
-    def count(self) -> None:
+    def refresh_counts(self) -> None:
         """Refresh the index totals."""
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
 

@@ -206,7 +206,7 @@ class SearchService:
         self._problem = None
         took = self._wall.monotonic() - began
         if not has_more or began >= self._counted + _COUNT_S:
-            await blocking.run(self._updater.count)
+            await blocking.run(self._updater.refresh_counts)
             self._counted = began
         if not has_more and self._updater.position is not None:
             self._indexed_seq = self._updater.position.seq

@@ -76,7 +76,7 @@ class Kept:
         """Bring the index up to date."""
         while self.follower.step():
             pass
-        self.follower.count()
+        self.follower.refresh_counts()
 
     def take_in(self, files: dict[str, bytes]) -> None:
         """Write files, and bring the index up to date."""

@@ -57,7 +57,7 @@ def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatc
     kept.follower.step()
     kept.begin_again()
     kept.follower.step()
-    kept.follower.count()
+    kept.follower.refresh_counts()
     assert kept.follower.counts.entries == 8
 
 

@@ -96,7 +96,9 @@ class KeySlot(msgspec.Struct, frozen=True):
     label: bytes  # encrypted name of the passphrase's owner
 
     @classmethod
-    def wrap_key(cls, key: FolderKey, derived: PassphraseKeys, label: str, nonce: bytes) -> "KeySlot":
+    def wrap_key(
+        cls, key: FolderKey, derived: PassphraseKeys, label: str, nonce: bytes
+    ) -> "KeySlot":
         """Return the slot of a passphrase; the nonce is random."""
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(
             key.secret, CONTEXT.encode(), nonce, derived.wrap
