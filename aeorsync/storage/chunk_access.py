@@ -5,7 +5,7 @@ Knowing the id of a chunk does not grant access to its data:
     chunk                                                           read    commit
     -----                                                           ----    ------
     of a version that the client may read now, winner or loser      yes     yes
-    listed in a response to it in the last hour (`ReadableChunks.tell`)   yes     yes
+    listed in a response to it in the last hour (`ReadableChunks.allow_listed`)   yes     yes
     uploaded by it in the last day (`UploadedChunks`)               no      yes
     any other, whether stored here or not                           no      no
 
@@ -57,7 +57,7 @@ _ID_BYTES = 32
 class ReadableChunks:
     """The chunks that clients with one set of permissions may read.
 
-    Blocking. One thread at a time may use it, but any thread may call `tell` at any time.
+    Blocking. One thread at a time may use it, but any thread may call `allow_listed` at any time.
     """
 
     def __init__(self, repository: Repository, access: Access, wall: WallClock) -> None:
@@ -69,7 +69,7 @@ class ReadableChunks:
         self._base: sqlite3.Connection | None = None
         self._seq = 0
 
-    def tell(self, ids: Collection[bytes]) -> None:
+    def allow_listed(self, ids: Collection[bytes]) -> None:
         """Allow access for an hour to chunks listed in a response to such a client."""
         now_ms = self._wall.now_ms()
         self._recently_listed.forget(now_ms - LISTED_ACCESS_MS)

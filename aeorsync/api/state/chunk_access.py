@@ -91,7 +91,7 @@ class ChunkAccess:
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_unrestricted:
-            await blocking.run(self._cache_for(access).readable.tell, ids)
+            await blocking.run(self._cache_for(access).readable.allow_listed, ids)
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
