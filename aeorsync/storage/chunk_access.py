@@ -61,7 +61,7 @@ class ReadableChunks:
     """
 
     def __init__(self, repository: Repository, access: Access, wall: WallClock) -> None:
-        """Start without chunks; the first call of `find` reads the tree."""
+        """Start without chunks; the first call of `filter_readable` reads the tree."""
         self._repository = repository
         self._access = access
         self._wall = wall
@@ -75,7 +75,7 @@ class ReadableChunks:
         self._recently_listed.forget(now_ms - LISTED_ACCESS_MS)
         self._recently_listed.add(ids, now_ms)
 
-    def find(self, ids: Collection[bytes]) -> set[bytes]:
+    def filter_readable(self, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that may be read."""
         found = self._recently_listed.find_present(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
         rest = [name for name in ids if name not in found]

@@ -51,14 +51,14 @@ def test_incremental_readable_set_matches_a_full_scan(
             else:
                 put(node, path, body, base=() if draw.random() < 0.3 else None)
             if draw.random() < 0.4:
-                assert found.find(list(map(chunk_id, bodies))) == expected(node, paths)
+                assert found.filter_readable(list(map(chunk_id, bodies))) == expected(node, paths)
 
 
 def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: FakeClock) -> None:
     put(node, "/open/a", b"a")
     put(node, "/hidden/b", b"b")
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-        assert ReadableChunks(node, ACCESS, clock).find([chunk_id(b"a"), chunk_id(b"b")]) == {
+        assert ReadableChunks(node, ACCESS, clock).filter_readable([chunk_id(b"a"), chunk_id(b"b")]) == {
             chunk_id(b"a")
         }
     assert [call.args[1] for call in walk.call_args_list] == ["/open", "/single"]
@@ -67,7 +67,7 @@ def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: Fak
 def test_no_lookup_happens_without_read_access(node: Repository, clock: FakeClock) -> None:
     put(node, "/open/a", b"a")
     with patch.object(node, "view", side_effect=AssertionError):
-        assert ReadableChunks(node, NOTHING, clock).find([chunk_id(b"a")]) == set()
+        assert ReadableChunks(node, NOTHING, clock).filter_readable([chunk_id(b"a")]) == set()
 
 
 def test_bounds_cover_all_allowed_paths() -> None:

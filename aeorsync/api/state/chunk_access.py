@@ -62,7 +62,7 @@ class ChunkAccess:
         if access.is_unrestricted:
             return set(ids) - await self.system_only_chunks()
         async with self._lock_readable_chunks(access) as readable:
-            return await blocking.run(readable.find, ids)
+            return await blocking.run(readable.filter_readable, ids)
 
     async def filter_committable(
         self, owner: bytes, access: Access, ids: Collection[bytes]
