@@ -72,7 +72,7 @@ class ReadableChunks:
     def allow_listed(self, ids: Collection[bytes]) -> None:
         """Allow access for an hour to chunks listed in a response to such a client."""
         now_ms = self._wall.now_ms()
-        self._recently_listed.forget(now_ms - LISTED_ACCESS_MS)
+        self._recently_listed.remove_older_than(now_ms - LISTED_ACCESS_MS)
         self._recently_listed.add(ids, now_ms)
 
     def filter_readable(self, ids: Collection[bytes]) -> set[bytes]:
@@ -231,7 +231,7 @@ class TimestampedIdSet:
                 found.update(row[0] for row in rows)
         return found
 
-    def forget(self, before_ms: int) -> None:
+    def remove_older_than(self, before_ms: int) -> None:
         """Remove ids that were last added before a time."""
         with self._lock:
             self._base.execute("DELETE FROM ids WHERE at < ?", (before_ms,))
@@ -324,4 +324,4 @@ class UploadedChunks:
             UPLOADED.at(eldest.name).remove(self._store)
             forgotten = eldest.at_ms + 1
         if forgotten:
-            known.forget(forgotten)
+            known.remove_older_than(forgotten)
