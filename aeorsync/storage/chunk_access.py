@@ -263,7 +263,7 @@ class UploadedChunks:
         self._batches: deque[_UploadBatch] = deque()
         self._count = 0
 
-    def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+    def record_upload(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         """Record that an owner has uploaded chunks; durable on return.
 
         ``owner`` is 16 bytes long. The chunks must already be stored, and each must be listed

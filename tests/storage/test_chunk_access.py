@@ -92,8 +92,8 @@ def test_uploaded_chunks_are_remembered_per_owner_for_a_day(
     ids = [chunk_id(b"%d" % number) for number in range(1000)]
     ann, bob = b"a" * 16, b"b" * 16
     brought = UploadedChunks(node.store, clock)
-    brought.note(ann, ids[:600])
-    brought.note(bob, ids[500:])
+    brought.record_upload(ann, ids[:600])
+    brought.record_upload(bob, ids[500:])
     again = UploadedChunks(node.store, clock)
     for known in (brought, again):
         assert known.filter_uploaded(ann, ids) == set(ids[:600])
@@ -101,7 +101,7 @@ def test_uploaded_chunks_are_remembered_per_owner_for_a_day(
         assert known.filter_uploaded(b"c" * 16, ids) == set()
     clock.now += DAY_MS
     assert brought.filter_uploaded(ann, ids) == set()
-    brought.note(ann, ids[:1])
+    brought.record_upload(ann, ids[:1])
     assert brought.filter_uploaded(ann, ids) == set(ids[:1])
     assert len(UPLOADED.all(node)) == 1
 
@@ -112,7 +112,7 @@ def test_oldest_upload_records_are_dropped_at_the_limit(
     brought = UploadedChunks(node.store, clock, limit=100)
     ids = [chunk_id(b"%d" % number) for number in range(150)]
     for at in range(0, 150, 30):
-        brought.note(b"a" * 16, ids[at : at + 30])
+        brought.record_upload(b"a" * 16, ids[at : at + 30])
     assert brought.filter_uploaded(b"a" * 16, ids) == set(ids[60:])
     assert len(UPLOADED.all(node)) == 3
     assert UploadedChunks(node.store, clock).filter_uploaded(b"a" * 16, ids) == set(ids[60:])
