@@ -108,7 +108,7 @@ def run(
     Raises:
         StartupError: The node could not start; it leaves nothing unfinished behind.
     """
-    DataFolder(settings.data).check()
+    DataFolder(settings.data).check_usable()
     raise_limit(resource.RLIMIT_NOFILE)  # each connection and pack needs an open file
     limit_malloc_arenas()
     retain_freed_memory()

@@ -122,7 +122,7 @@ class DataFolder:
         """The file with the certificate that the node generated for itself."""
         return self.path / "node.pem"
 
-    def check(self) -> None:
+    def check_usable(self) -> None:
         """Check that a node can use this folder, without changing anything.
 
         Raises `StartupError` if it cannot; the message says why and what to do.
@@ -166,7 +166,7 @@ class DataFolder:
 
     def check_initialized(self) -> None:
         """Check that a node has used this folder and can use it again. Changes nothing."""
-        with suppress(PermissionError):  # `check` reports it
+        with suppress(PermissionError):  # `check_usable` reports it
             if self.is_new:
                 self._check_database_present()
                 if (self.path / "ledger.sqlite3").exists():
@@ -175,7 +175,7 @@ class DataFolder:
                     f"no node has its data in {self.path}; nothing was changed. Specify the "
                     "folder that the node was started with: -D FOLDER"
                 )
-        self.check()
+        self.check_usable()
 
     def shared_store_error(self) -> StartupError:
         """Return the error for a command that needs the data, which is in a shared store."""

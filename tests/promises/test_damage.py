@@ -267,7 +267,7 @@ def test_a_start_on_a_damaged_folder_says_what_happened_and_what_to_do(
     packs = (folder / "packs" / "00000001.pack").read_bytes()
 
     def start() -> None:
-        DataFolder(folder).check()
+        DataFolder(folder).check_usable()
         open_folder(DataFolder(folder), 1)
 
     with pytest.raises(StartupError) as refused:

@@ -21,10 +21,10 @@ def test_acknowledged_state_survives_a_power_cut(story: Story) -> None:
 def test_first_start_that_left_only_a_journal_starts_over(tmp_path: Path) -> None:
     folder = DataFolder(tmp_path)
     (tmp_path / "meta.sqlite3-journal").write_bytes(bytes(512))
-    folder.check()
+    folder.check_usable()
     open_repository(folder, 1).close()
     (tmp_path / "meta.sqlite3").rename(tmp_path / "notes.txt")
     for ours in set(tmp_path.iterdir()) - {tmp_path / "notes.txt"}:
         shutil.rmtree(ours) if ours.is_dir() else ours.unlink()
     with pytest.raises(StartupError, match="contains other files"):
-        folder.check()
+        folder.check_usable()

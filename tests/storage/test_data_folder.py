@@ -26,6 +26,6 @@ def test_a_node_waits_for_the_disk_that_a_symlink_points_to(tmp_path: Path, link
     (tmp_path / link).parent.mkdir(exist_ok=True)
     (tmp_path / link).symlink_to(tmp_path / "disk")
     with pytest.raises(NotYetError, match="mount its disk"):
-        DataFolder(tmp_path / "data").check()
+        DataFolder(tmp_path / "data").check_usable()
     (tmp_path / "disk").mkdir()
-    DataFolder(tmp_path / "data").check()
+    DataFolder(tmp_path / "data").check_usable()

@@ -120,7 +120,7 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
     if settings.shared is not None and folder.is_new:
         raise folder.shared_store_error()
     if importing:
-        folder.check()
+        folder.check_usable()
     else:
         folder.check_initialized()
     was_there = folder.path.exists()

@@ -80,7 +80,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     log.set_up("pretty")
     storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
-    folder.check()
+    folder.check_usable()
     identity = read_identity(file)
     if identity is None:
         raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)

@@ -136,7 +136,7 @@ def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repos
             with closing(Repository(store, SystemClock())) as repository:
                 yield repository
         return
-    folder.check()
+    folder.check_usable()
     if not folder.is_new:
         with closing(open_repository(folder, new_node_id())) as repository:
             yield repository

@@ -133,7 +133,7 @@ class StartStory:
             grave_retention=3600,
         )
         folder = DataFolder(settings.data)
-        folder.check()
+        folder.check_usable()
         with patch.object(opening, "dial", _dial):
             return run(opening.open_data(settings, folder, StartupGate(SystemClock()), 1))
 
