@@ -202,7 +202,7 @@ class DataFolder:
                 f"{database} is {word}, but the folder contains a node's data; {REMEDY}"
             )
 
-    def give_up(self, place: str) -> None:
+    def mark_moved(self, place: str) -> None:
         """Durably prevent any node from starting here, because the data has been moved.
 
         Older versions also reject a folder that has packs but no database.

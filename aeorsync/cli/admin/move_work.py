@@ -49,7 +49,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
                     work.finish()
         lock = FolderLock(folder.path)
         try:
-            folder.give_up(_describe_shared_storage(storage))
+            folder.mark_moved(_describe_shared_storage(storage))
         finally:
             lock.release()
     if as_json:

@@ -3,7 +3,7 @@
 No node may use the wrong one of the two stores, so local records track their state:
 
     ("move", "from")      a node's data is being moved here and is not complete yet
-    ("move", "to")        the data was moved away; for a data folder, see `DataFolder.give_up`
+    ("move", "to")        the data was moved away; for a data folder, see `DataFolder.mark_moved`
     ("move", "arrived")   the head with which the data arrived
 """
 
