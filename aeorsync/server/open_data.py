@@ -144,7 +144,7 @@ async def _open_folder(
             settings, dial = await _prepare_join(settings, settings.join, dial)
         granted = await request_admission(settings, gate, node_id, port, dial)
         existed = folder.path.exists()
-        folder.make()
+        folder.create()
         try:
             repository = await blocking.run(
                 open_repository, folder, node_id, settings.keep_versions

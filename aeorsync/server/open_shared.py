@@ -31,7 +31,7 @@ def open_shared(
             "--to shared"
         )
         raise StartupError(text, Exit.CONFIG)
-    folder.make()
+    folder.create()
     store = open_shared_store(location, folder.path)
     try:
         return Repository(store, SystemClock(), settings.keep_versions)

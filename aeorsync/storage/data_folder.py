@@ -213,7 +213,7 @@ class DataFolder:
         (self.path / _DATABASE).rename(self.path / f"{_DATABASE}.moved")
         sync_folder(self.path)
 
-    def make(self) -> None:
+    def create(self) -> None:
         """Make the folder if it does not exist."""
         try:
             self.path.mkdir(mode=0o700, exist_ok=True)

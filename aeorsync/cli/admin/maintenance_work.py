@@ -124,7 +124,7 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
     else:
         folder.check_initialized()
     was_there = folder.path.exists()
-    folder.make()
+    folder.create()
     try:
         with closing(_open_unlocked_repository(folder)) as repository:
             yield repository

@@ -88,7 +88,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     with _map_exit_codes(), closing(open_shared_store(storage)) as source:
         require_source(source)
         _check_key(source, key, file)
-        folder.make()
+        folder.create()
         with closing(_open_embedded_store(folder)) as target:
             work = Move(source, target)
             folder.save_signing_key(key)

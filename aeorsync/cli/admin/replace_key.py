@@ -143,7 +143,7 @@ def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repos
     elif settings.identity_file is not None:
         yield None
     else:
-        folder.make()
+        folder.create()
         try:
             lock = FolderLock(folder.path)
         except UnavailableError as error:

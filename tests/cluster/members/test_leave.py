@@ -23,7 +23,7 @@ from tests.support.repositories import exchange, files, memory_repository, put, 
 @pytest.fixture
 def folder(tmp_path: Path) -> DataFolder:
     made = DataFolder(tmp_path / "data")
-    made.make()
+    made.create()
     return made
 
 

@@ -95,7 +95,7 @@ class Store:
     def open(self) -> None:
         """Open it, or open it again."""
         folder = DataFolder(self.disk.folder / "data")
-        folder.make()
+        folder.create()
         self.repository = open_repository(folder.path, NODE, self.wall)
         self.keep_log_short()
         below = self.repository.store
@@ -158,7 +158,7 @@ class StoreStory:
     def judge(self, moment: Moment) -> None:
         """See `crashes.Story`."""
         data = moment.folder / "data"
-        DataFolder(data).make()
+        DataFolder(data).create()
         repository = open_repository(data, NODE)
         try:
             found = see(repository)
