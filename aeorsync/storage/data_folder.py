@@ -92,7 +92,7 @@ class DataFolder:
         return not (self.path / _DATABASE).exists()
 
     @property
-    def root_key(self) -> Path:
+    def root_key_path(self) -> Path:
         """The root key file, which the user may have deleted after reading it."""
         return self.path / "root.key"
 

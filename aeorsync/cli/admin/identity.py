@@ -248,5 +248,5 @@ def emergency_reset(
         Text("Start the node. The other nodes receive the change when they connect."),
     )
     print_response({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
-    if folder.root_key.exists():
-        write_atomically(folder.root_key, f"{text}\n".encode())
+    if folder.root_key_path.exists():
+        write_atomically(folder.root_key_path, f"{text}\n".encode())

@@ -139,9 +139,9 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
         )
         authority = profiles.store_ca_certificate(fingerprint(found[-1]), found[-1])
     try:
-        key = folder.root_key.read_text("ascii").strip()
+        key = folder.root_key_path.read_text("ascii").strip()
     except OSError as error:
-        text = f"the root key of {data} is not in {folder.root_key}; log in: aeorsync login {url}"
+        text = f"the root key of {data} is not in {folder.root_key_path}; log in: aeorsync login {url}"
         raise CommandError(text, Exit.CONFIG) from error
     name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
     profiles.save(Profile(name, url, key, authority))
@@ -155,7 +155,7 @@ async def _wait_until_ready(
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _exit_code_of(process))
         if await _responds(url, "/system/ready") and (
-            folder.root_key.exists() or stored_key(url) is not None
+            folder.root_key_path.exists() or stored_key(url) is not None
         ):
             return
         await asyncio.sleep(_POLL_INTERVAL_S)

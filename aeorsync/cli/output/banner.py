@@ -104,7 +104,7 @@ def _is_stdout_synced_file() -> bool:
 
 def _save_root_key(ready: ReadyInfo) -> Path:
     """Write a new root key into the data folder, where only its owner can read it."""
-    path = DataFolder(ready.data).root_key
+    path = DataFolder(ready.data).root_key_path
     try:
         write_atomically(path, f"{ready.root_key}\n".encode())
     except OSError as error:
