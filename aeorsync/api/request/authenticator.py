@@ -102,7 +102,7 @@ class Authenticator:
         self._has_console = has_console
         self._cache = _AuthCache()
         self._generation = 0
-        node.repository.follow(self._invalidate_cache, SYSTEM)
+        node.repository.watch_records(self._invalidate_cache, SYSTEM)
         node.repository.watch_private_folders(
             self._invalidate_cache
         )  # rules also grant their stores

@@ -55,7 +55,7 @@ class ChunkAccess:
         self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
         self._hidden: frozenset[bytes] | None = None
         self._generation = 0
-        repository.follow(self._invalidate, SYSTEM)
+        repository.watch_records(self._invalidate, SYSTEM)
 
     async def filter_readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller with this access may read."""

@@ -68,7 +68,7 @@ class Authors:
         self._accounts = accounts
         self._generation = 1
         self._cache: tuple[int, Mapping[int, Author]] = (0, {})
-        repository.follow(self._invalidate_cache, KEYS, USERS)
+        repository.watch_records(self._invalidate_cache, KEYS, USERS)
 
     def of_version(self, version: Version) -> Author | None:
         """Return who wrote a version, or None if no key did or an older node accepted it.

@@ -81,8 +81,8 @@ class Roster:
         self._loop = asyncio.get_running_loop()
         self._moved = asyncio.Event()
         self.twins = DuplicateNodes(self._loop.time)
-        repository.follow(self._count, MEMBERS)
-        repository.follow(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
+        repository.watch_records(self._count, MEMBERS)
+        repository.watch_records(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
 
     def introduce(self, remote: PeerClient, at: str | None) -> PeerClient:
         """Make all requests of ``remote`` identify this node, and return ``remote``.

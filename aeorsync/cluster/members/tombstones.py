@@ -132,7 +132,7 @@ class TombstoneCollector:
                 with suppress(RuntimeError):
                     loop.call_soon_threadsafe(contradicted.set)
 
-        self._repository.follow(notice, ACKS)
+        self._repository.watch_records(notice, ACKS)
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self.interval_s):

@@ -40,7 +40,7 @@ class FollowedRecords(Generic[T]):
         self._age = 1
         self._none = none
         self._known = (0, none)
-        repository.follow(self._on_change, folder, *also)
+        repository.watch_records(self._on_change, folder, *also)
         if private_folders:
             repository.watch_private_folders(self._on_change)
         self.now()
