@@ -81,7 +81,7 @@ class ContentFetcher:
         try:
             while True:
                 lost = await blocking.run(
-                    self._repository.damage.list_to_fetch, RESTORE_BATCH_CHUNKS
+                    self._repository.lost_chunks.list_to_fetch, RESTORE_BATCH_CHUNKS
                 )
                 left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):

@@ -71,7 +71,7 @@ class Repository(PlainRepository):
             # The clock that decides whether something is old enough to be removed.
             self.proven_time = ProvenTime(store, wall)
             # Lists the chunks that were damaged or lost on this node.
-            self.damage = LostChunks(store, self.proven_time)
+            self.lost_chunks = LostChunks(store, self.proven_time)
             self.policies = Policies(self)
             self.placement = Placement(self, self.policies)
             self._retention = TreeRetention(store, self._cache, self._reader, self.recheck_trees)

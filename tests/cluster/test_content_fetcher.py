@@ -86,10 +86,10 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
     put(theirs, "/a", b"precious")
     damaged(open_repository(tmp_path)).close()
     with closing(open_repository(tmp_path)) as ours:
-        assert ours.damage.list_to_fetch(10) == [NAME]
+        assert ours.lost_chunks.list_to_fetch(10) == [NAME]
         async with beside(source(ours, peer).run()):
             await until(lambda: not ours.missing([NAME]))
-        assert (ours.damage.list_to_fetch(10), LOST.all(ours)) == ([], {})
+        assert (ours.lost_chunks.list_to_fetch(10), LOST.all(ours)) == ([], {})
     with closing(open_repository(tmp_path)) as ours:
         assert files(ours) == {"/a": b"precious"}
 
@@ -121,7 +121,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
             await until(lambda: peer.count("/sync/chunks") >= 5)
         assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000
-        assert (ours.damage.list_to_fetch(10), LOST.all(ours)) == ([], {})
+        assert (ours.lost_chunks.list_to_fetch(10), LOST.all(ours)) == ([], {})
 
 
 # Chunks stored on other nodes

@@ -233,7 +233,7 @@ def test_damage_is_fully_repaired_with_chunks_from_a_peer(
         what = f"case {case}: " + damaged(folder / "packs" / "00000001.pack", source)
         repository = open_repository(folder)
         before = verify(repository, repair=True)
-        lost = repository.damage.list_to_fetch(1000)
+        lost = repository.lost_chunks.list_to_fetch(1000)
         repository.receive(peer.stored_chunks(lost))
         repository.flush()
         assert files(repository) == truth, what

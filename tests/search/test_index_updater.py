@@ -153,7 +153,7 @@ def test_missing_content_is_retried_later_without_side_effects(
     kept.follow()
     assert kept.find("text") == []
     assert kept.find("a", looks="name") == ["/a.txt"]
-    assert kept.repository.damage.list_to_fetch(10) == []
+    assert kept.repository.lost_chunks.list_to_fetch(10) == []
     kept.repository.store.put_chunks([chunk])
     kept.follow()
     assert kept.find("text") == []

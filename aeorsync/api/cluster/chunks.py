@@ -391,7 +391,7 @@ def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[
     """Return the missing chunks that other nodes may have: lost here, or stored only there."""
     if repository.placement.is_limited:
         return list(names)
-    return [name for name in names if repository.damage.is_lost(name)][:_MAX_LOST]
+    return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_LOST]
 
 
 async def _batches(

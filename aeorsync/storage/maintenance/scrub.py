@@ -60,7 +60,7 @@ def scrub(
                 repository.plain_chunk(name)
             except LostChunkError:
                 # A chunk that was garbage-collected meanwhile is not damaged.
-                if repository.damage.is_lost(name):
+                if repository.lost_chunks.is_lost(name):
                     found.damaged_chunks.append(name)
             found.chunks += 1
             found.chunk_bytes += stored
@@ -137,5 +137,5 @@ def _find_required_chunks(repository: Repository, key: bytes, data: bytes) -> se
             continue  # `verify` reports invalid chunk lists
     if repository.placement.is_limited_at(key):
         # Other nodes store the remaining chunks.
-        return {name for name in needed if repository.damage.is_lost(name)}
+        return {name for name in needed if repository.lost_chunks.is_lost(name)}
     return needed

@@ -327,7 +327,7 @@ class _VerificationRun:
     def _is_stored_elsewhere(self, content: Content) -> bool:
         """Whether chunks of a file are missing, but none was damaged or lost here."""
         needed = self._find_required_chunks(content)
-        lost = self._repository.damage.is_lost
+        lost = self._repository.lost_chunks.is_lost
         return self._damaged.isdisjoint(needed) and not any(map(lost, needed))
 
     def _find_content_problem(self, content: Content) -> str | None:

@@ -37,7 +37,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         else:
             node.set_note("links", "☾", notes.setdefault("☾", b"far"))
         lose(node.store, [lost])
-        assert (node.notes("links"), node.damage.list_to_fetch(9)) == (notes, [lost])
+        assert (node.notes("links"), node.lost_chunks.list_to_fetch(9)) == (notes, [lost])
     with (
         closing(SharedStore(conninfo, bucket, first_head(8), WALL)) as source,
         closing(EmbeddedStore(tmp_path, first_head(9))) as target,

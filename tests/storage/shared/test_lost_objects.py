@@ -83,7 +83,7 @@ def test_proxy_404_or_a_wrong_bucket_does_not_mark_chunks_as_lost(
     world.bucket.trouble = "none"
     with world.another_bucket(), pytest.raises(UnavailableError, match="may be the wrong bucket"):
         load(repository)
-    assert (load(repository), repository.damage.list_to_fetch(9)) == (FILM, [])
+    assert (load(repository), repository.lost_chunks.list_to_fetch(9)) == (FILM, [])
 
 
 def test_upload_during_a_bucket_swap_is_readable_afterwards(

@@ -436,9 +436,9 @@ class Placed(Small):
     async def tend(self, node: PlacedNode) -> bool:
         """A node fetches what it should have; return whether it has that now."""
         damaged = scrub(node.repository, ignore_progress, lambda: None).damaged_chunks
-        lost = {*damaged, *node.repository.damage.list_to_fetch(100)}
+        lost = {*damaged, *node.repository.lost_chunks.list_to_fetch(100)}
         await node.source.fetch_chunks(lost)
-        node.repository.damage.list_to_fetch(1)  # it forgets those that are here again
+        node.repository.lost_chunks.list_to_fetch(1)  # it forgets those that are here again
         trees = SnapshotTreeFetcher(node.repository, node.source)
         is_whole = await trees.fetch_incomplete_trees() or len(self.up()) < len(self.nodes)
         return await node.keeper.rebalance() and is_whole
