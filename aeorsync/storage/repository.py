@@ -146,7 +146,7 @@ class Repository(PlainRepository):
     # Writing
 
     @property
-    def waiting(self) -> int:
+    def queued_operations(self) -> int:
         """Approximate number of operations that wait for the next commit."""
         return self._writer.waiting
 

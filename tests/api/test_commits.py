@@ -292,9 +292,9 @@ def test_commit_returns_no_cursor_if_batched_with_other_writers(call: Browser) -
 
     async def both() -> dict[str, Any]:
         mine = asyncio.ensure_future(call.client.post("/blobs/commit", json=wanted))
-        await until(lambda: repository.waiting == 1)
+        await until(lambda: repository.queued_operations == 1)
         theirs = asyncio.ensure_future(call.client.put("/files/p", content=b"theirs"))
-        await until(lambda: repository.waiting == 2)
+        await until(lambda: repository.queued_operations == 2)
         goes.set()
         assert (await theirs).status_code in {200, 201}
         return (await mine).json()

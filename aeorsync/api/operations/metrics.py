@@ -70,7 +70,7 @@ async def show_metrics(call: Call) -> Response:
         progress=await blocking.run(_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),
         sync_health=_node_sync_health(node),
-        queued_writes=node.repository.waiting,
+        queued_writes=node.repository.queued_operations,
         streams=node.bus.listener_count,
         moves=node.member.rebalancer.moves,
         search=None if node.search is None else await blocking.run(node.search.state),

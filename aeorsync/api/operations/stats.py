@@ -201,7 +201,7 @@ async def collect_stats(node: Node) -> StatsReply:
                 changes=int(counted.get("aeorsync_changes_total", 0)),
                 transferred_bytes=sum(one.bytes for one in cycles),
                 transferred_files=sum(one.files for one in cycles),
-                waiting=repository.waiting,
+                waiting=repository.queued_operations,
             ),
             health=HealthFacts(
                 status=disk_status(disk_used_fraction(node.folder)),

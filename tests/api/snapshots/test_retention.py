@@ -44,7 +44,7 @@ async def test_concurrent_lifecycle_changes_are_all_applied(call: Browser) -> No
     both = asyncio.gather(
         *(call.client.put("/system/lifecycle", json=dict([one])) for one in changes.items())
     )
-    await until(lambda: call.repository.waiting == 2)
+    await until(lambda: call.repository.queued_operations == 2)
     goes.set()
     await both
     assert changes.items() <= (await call.client.get("/system/lifecycle")).json().items()

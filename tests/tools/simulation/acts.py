@@ -65,7 +65,7 @@ def commit(
     by: Intent = NODE_INTENT,
 ) -> Any:  # what the operation returns
     """Run an operation to its end; one that fails leaves nothing."""
-    before, is_alone = node.disk.head(), not node.repository.waiting
+    before, is_alone = node.disk.head(), not node.repository.queued_operations
     try:
         return node.repository.commit(node.write(operation, seen), by).result(timeout=0)
     except AeorError:
