@@ -98,7 +98,7 @@ class ContentFetcher:
     async def _restore_damaged_chunks(self, lost: Collection[bytes]) -> set[bytes]:
         """Fetch chunks in the background, with no timeout; return those that no peer has."""
         await blocking.run(self._repository.store.retry, lost)
-        left = await blocking.run(self._repository.missing, lost)
+        left = await blocking.run(self._repository.missing_chunks, lost)
 
         async def take(chunks: list[StoredChunk]) -> None:
             left.difference_update(await blocking.run(self._store, chunks))
@@ -197,7 +197,7 @@ class ContentFetcher:
     def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository
         lacking = repository.chunk_source.lacking(names)
-        missing = repository.missing(lacking) if lacking else ()
+        missing = repository.missing_chunks(lacking) if lacking else ()
         is_limited = repository.placement.is_limited
         lost = LOST.all(repository) if missing and is_limited else {}
         return {n: not is_limited or n.hex() in lost for n in lacking if n in missing}

@@ -168,7 +168,7 @@ class Repository(PlainRepository):
         """Return the ``seq`` at which a live root was last current, or None."""
         return self._store.seq_of_root(root)
 
-    def missing(self, ids: Collection[bytes]) -> set[bytes]:
+    def missing_chunks(self, ids: Collection[bytes]) -> set[bytes]:
         """Return the ids of those chunks that this node does not hold."""
         return self._store.missing(ids)
 

@@ -304,7 +304,7 @@ def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
         good._replace(stored=good.stored[:-1] + b"\0"),
     ]
     assert make(held, *hostile).json() == {"made": 0, "refused": [one.id.hex() for one in hostile]}
-    assert held.repository.missing([good.id])
+    assert held.repository.missing_chunks([good.id])
     assert make(held, good).json() == {"made": 1, "refused": []}
 
 

@@ -50,7 +50,7 @@ async def test_chunk_comes_from_the_first_peer_that_has_a_valid_copy(
     put(theirs, "/other", b"precious")
     liar = FakePeer(theirs, chunk=lambda chunk: encode_chunk(chunk.id, Codec.RAW, 4, b"lies"))
     assert not await source(ours, liar).fetch_chunks([NAME])
-    assert ours.missing([NAME]) == {NAME}
+    assert ours.missing_chunks([NAME]) == {NAME}
     assert await source(ours, third, FakePeer(theirs, down=True), liar, peer).fetch_chunks([NAME])
     assert files(ours) == {"/a": b"precious"}
     assert peer.asked("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
@@ -88,7 +88,7 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
     with closing(open_repository(tmp_path)) as ours:
         assert ours.lost_chunks.list_to_fetch(10) == [NAME]
         async with beside(source(ours, peer).run()):
-            await until(lambda: not ours.missing([NAME]))
+            await until(lambda: not ours.missing_chunks([NAME]))
         assert (ours.lost_chunks.list_to_fetch(10), LOST.all(ours)) == ([], {})
     with closing(open_repository(tmp_path)) as ours:
         assert files(ours) == {"/a": b"precious"}
@@ -107,7 +107,7 @@ async def test_background_repair_works_over_a_connection_too_slow_for_reads(
 
     slow = SimpleNamespace(address="http://slow", chunks=slowly)
     async with beside(ContentFetcher(damaged(ours), lambda: [slow]).run()):
-        await until(lambda: not ours.missing([NAME]))
+        await until(lambda: not ours.missing_chunks([NAME]))
     assert files(ours) == {"/a": b"precious"}
 
 
@@ -204,4 +204,4 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
     lose(ours.store, [lost])
     async with borrowing(ours, [Lender(lost, other)]) as borrower:
         assert await borrower.fetch_chunks([lost, other])
-    assert (ours.missing([lost, other]), ours.plain_chunk(other)) == ({other}, BODIES[other])
+    assert (ours.missing_chunks([lost, other]), ours.plain_chunk(other)) == ({other}, BODIES[other])

@@ -87,7 +87,7 @@ def test_inline_chunk_that_belongs_to_no_file_is_discarded(
     before, known.withheld = ours.head.root, {chunk_id(b"small")}
     send_along(known, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
     assert (cycle(ours, known).problem_count, ours.head.root) == (1, before)
-    assert ours.missing([chunk_id(b"other")]), "nobody needs it, so it is not kept"
+    assert ours.missing_chunks([chunk_id(b"other")]), "nobody needs it, so it is not kept"
 
 
 def test_only_a_few_stored_small_files_count_as_complete(

@@ -188,7 +188,7 @@ def test_chunk_that_does_not_match_its_hash_is_not_stored(
     liar.chunk = lambda chunk: encode_chunk(name, *wrong) if chunk.id == name else honest(chunk)
     assert [problem.path for problem in cycle(ours, liar).problems] == [victim]
     assert files(ours) == {path: data for path, data in GOOD.items() if path != victim}
-    assert ours.missing([name]) == {name}
+    assert ours.missing_chunks([name]) == {name}
 
 
 # Forged contents

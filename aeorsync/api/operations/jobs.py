@@ -138,7 +138,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     if lost:
         control.report_progress("fetching", 0, len(lost))
         await node.member.content_fetcher.fetch_chunks(lost)
-    missing = await blocking.run(node.repository.missing, lost)
+    missing = await blocking.run(node.repository.missing_chunks, lost)
     return {
         "chunks": found.chunks,
         "chunk_bytes": found.chunk_bytes,

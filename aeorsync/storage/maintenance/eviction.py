@@ -228,7 +228,7 @@ _REPORT: Final = Note(MAINTENANCE_NOTES, "eviction", as_json(_Report))
 
 def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> None:
     """Log and store what a collection actually evicted and what it protected. Blocking."""
-    missing = repository.missing([one.chunk for one in plan.evicted])
+    missing = repository.missing_chunks([one.chunk for one in plan.evicted])
     sizes = [one.size for one in plan.evicted if one.chunk in missing]
     report = before = _REPORT.read(repository) or _Report()
     if sizes:

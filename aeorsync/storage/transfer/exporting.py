@@ -253,7 +253,7 @@ class _ExportSource:
         is_placed = self.repository.placement.is_limited_at(key)
 
         def piece(name: bytes) -> bytes:
-            if is_placed and self.repository.missing([name]):
+            if is_placed and self.repository.missing_chunks([name]):
                 self.borrow([name])
             return bytes(unpack(self._chunk(key, name, is_placed=is_placed)))
 

@@ -129,7 +129,7 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
     ):
         found = fetched(giver)
     assert found == PLAIN[: len(PLAIN) if is_known else min(len(found), 50)]
-    assert (NAMES[50] in repository.missing(NAMES)) is not is_known
+    assert (NAMES[50] in repository.missing_chunks(NAMES)) is not is_known
 
 
 def test_direct_sending_is_declined_if_a_chunk_is_in_no_pack_file(repository: Repository) -> None:

@@ -77,7 +77,7 @@ def bring(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
 
 
 def holds(node: Browser, text: bytes) -> bool:
-    return not node.repository.missing([chunk_id(text)])
+    return not node.repository.missing_chunks([chunk_id(text)])
 
 
 ONE, BOTH = entries(item(b"a", b"one")), entries(item(b"a", b"one"), item(b"b", b"two"))

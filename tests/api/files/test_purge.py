@@ -80,7 +80,7 @@ def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
     purging = PurgeWorker(repository, GarbageCollector(repository, wall), wall, lambda: None)
     assert any(purging.process_purges() for _ in range(4))
     names = [chunk_id(text) for text in (b"hunter1", b"hunter2", b"stays")]
-    assert repository.missing(names) == set(names[:2])
+    assert repository.missing_chunks(names) == set(names[:2])
     [item] = call.json("GET", "/system/purges")["items"]
     assert [one["done"] for one in item["nodes"]] == [True]
     assert call.read("/a/other?snapshot=monday") == b"stays"

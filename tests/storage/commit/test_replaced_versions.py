@@ -182,7 +182,7 @@ def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, cl
     node.policies.change("/", {"keep_versions": 24 * 3600}).result()
     assert (remove_surplus_versions(node), past(node)) == (1, {})
     GarbageCollector(node, clock).run()
-    assert node.missing([chunk_id(b"old")])
+    assert node.missing_chunks([chunk_id(b"old")])
 
 
 def test_versions_stay_while_the_policy_that_keeps_them_is_lost(clock, tmp_path) -> None:

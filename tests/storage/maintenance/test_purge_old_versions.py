@@ -48,7 +48,7 @@ def purge_old_versions(node: Repository) -> None:
 
 def lacks_old_bytes(node: Repository) -> bool:
     old = {chunk_id(OLD), chunk_id(DELETED)}
-    return node.missing([*old, chunk_id(CURRENT)]) == old
+    return node.missing_chunks([*old, chunk_id(CURRENT)]) == old
 
 
 def test_old_versions_leave_history_trash_and_snapshots_of_all_nodes(here, clock) -> None:
@@ -129,7 +129,7 @@ def test_conflicts_are_kept_and_reported(here, clock) -> None:
     assert survey(here, parse("/docs"), old_versions=True).conflicts == ["/docs/a"]
     purge_old_versions(here)
     assert carry_out(here, clock)
-    assert not here.missing([chunk_id(OLD), chunk_id(CURRENT)])
+    assert not here.missing_chunks([chunk_id(OLD), chunk_id(CURRENT)])
 
 
 def test_released_nodes_cannot_read_the_record_as_a_full_purge(here: Repository) -> None:

@@ -432,10 +432,10 @@ def test_with_limited_copies_content_is_removed_after_a_grace_period(
     pull(there, here)
     assert there.placement.is_limited
     assert not carry_out(there, clock)
-    assert not there.missing([chunk_id(SECRET)])
+    assert not there.missing_chunks([chunk_id(SECRET)])
     clock.now += GRACE_MS + 1000
     assert carry_out(there, clock)
-    assert there.missing([chunk_id(SECRET)])
+    assert there.missing_chunks([chunk_id(SECRET)])
 
 
 @contextmanager

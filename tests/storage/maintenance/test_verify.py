@@ -110,7 +110,7 @@ def test_verify_changes_nothing_and_repair_quarantines_the_damaged_chunk(
     assert looked(folder).findings == looked(folder).findings
     assert looked(folder, repair=True).quarantined == 1
     with closing(open_repository(folder)) as node:
-        assert node.missing([chunk_id(SEVEN)])
+        assert node.missing_chunks([chunk_id(SEVEN)])
         put(node, "/again", SEVEN)
         assert get(node, "/d3/f7") == SEVEN
     assert looked(folder).count == 0

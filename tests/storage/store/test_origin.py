@@ -100,7 +100,7 @@ def test_killed_node_recovers_its_data_from_the_wal(days: Path) -> None:
 def test_packs_older_than_the_database_are_detected_as_missing_data(days: Path) -> None:
     put_back(days / "monday-stopped/packs", days / "data/packs")
     with opened(days / "data") as node:
-        assert node.missing([chunk_id(b"/monday"), chunk_id(b"/tuesday")]) == {
+        assert node.missing_chunks([chunk_id(b"/monday"), chunk_id(b"/tuesday")]) == {
             chunk_id(b"/tuesday")
         }
         assert MISSING.read(node) is not None
@@ -114,7 +114,7 @@ def test_packs_older_than_the_database_are_detected_as_missing_data(days: Path) 
 def test_temporarily_missing_packs_are_readable_once_returned(days: Path) -> None:
     away = (days / "data/packs").rename(days / "away")
     with opened(days / "data") as node:
-        assert node.missing([chunk_id(b"/monday")])
+        assert node.missing_chunks([chunk_id(b"/monday")])
         put(node, "/meanwhile", b"/meanwhile")
     shutil.copytree(away, days / "data/packs", dirs_exist_ok=True)
     with opened(days / "data") as node:
