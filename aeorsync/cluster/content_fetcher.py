@@ -277,7 +277,7 @@ class ContentFetcher:
         valid = []
         for chunk in chunks:
             with suppress(CorruptError):
-                self._repository.receive([chunk])
+                self._repository.receive_chunks([chunk])
                 valid.append(chunk.id)
         return valid
 

@@ -77,7 +77,7 @@ def store_inline(
             {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
         )
         stored = [StoredChunk(*chunk) for chunk in received.values()]
-        plain = dict(zip(received, repository.receive(stored), strict=True))
+        plain = dict(zip(received, repository.receive_chunks(stored), strict=True))
     except (CorruptError, FullError):
         return NO_INLINE
     is_all = (

@@ -180,7 +180,7 @@ class Repository(PlainRepository):
         """Make every chunk durable that was stored by now."""
         self._store.flush()
 
-    def receive(
+    def receive_chunks(
         self, chunks: Sequence[StoredChunk], *, are_plain: bool = False, is_ours: bool = False
     ) -> list[bytes | memoryview]:
         """Store chunks as `verify_and_store_chunks` does, and return their plain bytes.

@@ -113,7 +113,7 @@ def test_receiver_keeps_versions_discarded_by_an_older_node(
         pull(older, call.repository)
         put(older, "/a", b"merged")
         entry = entry_at(older, "/a")
-        call.repository.receive(older.stored_chunks([entry.versions[0].content.refs[:32]]))
+        call.repository.receive_chunks(older.stored_chunks([entry.versions[0].content.refs[:32]]))
     call.repository.apply([(b"a", entry)], 2).result(timeout=30)
     assert sorted(kept(call)) == [b"loser", b"winner"]
 

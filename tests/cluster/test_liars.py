@@ -204,7 +204,7 @@ def refused(ours: Repository, liar: FakePeer, forged: Content) -> str:
 
 def piece(liar: FakePeer, body: bytes) -> bytes:
     """Store a manifest piece on the peer and return its id."""
-    liar.repository.receive([StoredChunk(chunk_id(body), 0, len(body), body)])
+    liar.repository.receive_chunks([StoredChunk(chunk_id(body), 0, len(body), body)])
     return chunk_id(body)
 
 

@@ -234,7 +234,7 @@ def test_damage_is_fully_repaired_with_chunks_from_a_peer(
         repository = open_repository(folder)
         before = verify(repository, repair=True)
         lost = repository.lost_chunks.list_to_fetch(1000)
-        repository.receive(peer.stored_chunks(lost))
+        repository.receive_chunks(peer.stored_chunks(lost))
         repository.flush()
         assert files(repository) == truth, what
         found = verify(repository)

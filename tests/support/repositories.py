@@ -108,7 +108,7 @@ def pull(target: Repository, source: Repository) -> MergeCounts:
         wanted, _ = target.lacking(contents)
         if not wanted:
             break
-        target.receive(source.stored_chunks(list(wanted)))
+        target.receive_chunks(source.stored_chunks(list(wanted)))
     return target.apply(entries, source.head.node).result(timeout=30)
 
 

@@ -181,7 +181,7 @@ def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content
         raise CorruptError("the file is cut into more chunks than any file needs")
 
     def store(name: bytes, body: bytes) -> None:
-        repository.receive([pack(name, body)])
+        repository.receive_chunks([pack(name, body)])
 
     whole, total = hasher(), 0
     references = ReferenceListBuilder(store)

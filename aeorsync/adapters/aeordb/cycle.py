@@ -541,7 +541,7 @@ def _is_valid_chunk(name: bytes, data: bytes) -> bool:
 
 def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
     if chunks:
-        repository.receive([pack(name, data) for name, data in chunks.items()])
+        repository.receive_chunks([pack(name, data) for name, data in chunks.items()])
 
 
 def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:

@@ -383,7 +383,7 @@ def receive(
     request (``are_plain``), the store compresses those that shrink. For ``is_ours``, see
     `SpaceCheck`. After a FullError, none was stored.
     """
-    store = partial(repository.receive, are_plain=are_plain, is_ours=is_ours)
+    store = partial(repository.receive_chunks, are_plain=are_plain, is_ours=is_ours)
     stored = apply_deltas(repository, chunks)
     bad: dict[bytes, str] = {}
     try:

@@ -174,7 +174,7 @@ class _Import:
                 batch.append(StoredChunk(*parse_chunk(payload)))
                 size += len(payload)
             if size >= _BATCH_BYTES or (kind is Frame.END and batch):
-                self.repository.receive(batch)
+                self.repository.receive_chunks(batch)
                 batch, size = [], 0
 
     def apply(self, found: ImportResult) -> ImportResult:

@@ -64,7 +64,7 @@ def test_restore_fetches_missing_content_from_peers(
     assert restore() == 503
 
     async def bring(_: object) -> None:
-        repository.receive(kept)
+        repository.receive_chunks(kept)
 
     monkeypatch.setattr(
         call.here.node.member.snapshot_trees, "fetch_contents", bring, raising=False

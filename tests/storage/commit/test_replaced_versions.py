@@ -148,7 +148,7 @@ def test_receiving_edits_page_by_page_does_not_duplicate_history(node, other, cl
     clock.now += 2 * MIN_LIFETIME_MS
     told, written = node.head.seq, other.head.n
     put_many(node, names, b"two")
-    other.receive(node.stored_chunks([chunk_id(b"two")]))
+    other.receive_chunks(node.stored_chunks([chunk_id(b"two")]))
     for row in node.changes(told, 100):
         with node.view() as view:
             other.apply([(row.key, view.entry(row.key))], 7).result()
@@ -199,7 +199,7 @@ def test_versions_stay_while_the_policy_that_keeps_them_is_lost(clock, tmp_path)
             {},
             {b"old": "replaced"},
         )
-        node.receive(lost)
+        node.receive_chunks(lost)
         assert remove_surplus_versions(node) == 0
         assert node.policies.at("/books").keep_versions == 365 * 24 * 3600
 

@@ -95,7 +95,7 @@ def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     expected, kept = files(other), snapshot(other, "s")
     with other.view() as view:
         [(key, record)] = view.walk(SNAPSHOTS, system=True)
-    node.receive(other.stored_chunks(list(held(other))))
+    node.receive_chunks(other.stored_chunks(list(held(other))))
     busy = threading.Event()
     node.commit(lambda _: busy.wait(30))
     waiting = [node.apply([(key, decode_entry(record))], 8)]
@@ -129,7 +129,7 @@ def test_snapshot_tree_is_reported_missing_until_it_arrives(
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
     assert node.lacking([*restore.contents_of_tree(node, kept.trees[0])])[0]
-    node.receive(other.stored_chunks(list(held(other))))
+    node.receive_chunks(other.stored_chunks(list(held(other))))
     node.recheck_trees().result(30)
     assert node.has_trees(kept.trees)
     churn(node, 3)

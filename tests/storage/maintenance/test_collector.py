@@ -281,7 +281,7 @@ def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
     put(node, "/a", b"newer")
     with pytest.raises(CorruptError, match="record"):
         collect(node, clock)
-    node.receive(lost)  # from a peer that still had it
+    node.receive_chunks(lost)  # from a peer that still had it
     assert collect(node, clock).held_back is None
     assert node.trees.missing([root]) == set()
     assert chunk_id(OLD) in held(node)

@@ -31,7 +31,7 @@ def pull_filtered(target: Repository, source: Repository) -> None:
     entries = [(key, parse_entry(data)) for key, data in items if key_matches_filter(FILTER, key)]
     versions = (one for _, entry in entries for one in entry.versions)
     wanted, _ = target.lacking([one.content for one in versions if one.kind == 2])
-    target.receive(source.stored_chunks(list(wanted)))
+    target.receive_chunks(source.stored_chunks(list(wanted)))
     target.apply(entries, source.head.node).result(30)
 
 

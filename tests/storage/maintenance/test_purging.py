@@ -401,7 +401,7 @@ def test_unseen_file_survives_and_does_not_block_the_purge(
     late = put(there, "/docs/late", b"late")
     assert unseen.incarnation == late.incarnation
     # A page of changes may bring a later version before an earlier one.
-    here.receive(there.stored_chunks([chunk_id(b"late")]))
+    here.receive_chunks(there.stored_chunks([chunk_id(b"late")]))
     here.apply([(to_key("/docs/late"), entry_at(there, "/docs/late"))], 2).result(30)
     purge(here, "/docs")
     exchange(here, there)

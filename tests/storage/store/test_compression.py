@@ -49,7 +49,7 @@ def test_chunks_from_elsewhere_are_checked_before_any_is_stored(
 ) -> None:
     right, wrong = pack(chunk_id(b"right"), b"right"), pack(chunk_id(b"right!"), b"wrong!")
     with pytest.raises(CorruptError):
-        node.receive([right, wrong], are_plain=are_plain)
+        node.receive_chunks([right, wrong], are_plain=are_plain)
     assert held(node) == set()
-    node.receive([right], are_plain=are_plain)
+    node.receive_chunks([right], are_plain=are_plain)
     assert held(node) == {right.id}

@@ -28,7 +28,7 @@ def _has_the_old_chunk(node: Repository) -> None:
 
 def hold(node: Repository, plain: bytes) -> bytes:
     name = chunk_id(plain)
-    node.receive([pack(name, plain)])
+    node.receive_chunks([pack(name, plain)])
     return name
 
 
@@ -110,9 +110,9 @@ def test_invalid_delta_yields_a_chunk_that_is_rejected(node: Repository) -> None
     ]
     for chunk in apply_deltas(node, hostile):
         with pytest.raises(CorruptError):
-            node.receive([chunk])
+            node.receive_chunks([chunk])
     assert not node.stored_chunks([chunk_id(NEW)])
-    assert node.receive(apply_deltas(node, [good])) == [NEW]
+    assert node.receive_chunks(apply_deltas(node, [good])) == [NEW]
 
 
 @pytest.mark.parametrize("states", [True, False])

@@ -217,7 +217,7 @@ class Cluster:
         plan = make_plan(asker.repository, [pack(items)])
         for item in plan.new_entries:
             names = [c.refs[:32] for c in item.contents if c.refs]
-            asker.repository.receive(server.repository.stored_chunks(names))
+            asker.repository.receive_chunks(server.repository.stored_chunks(names))
         news = [(item.key, item.entry) for item in plan.new_entries]
         asker.repository.apply(news, server.id).result(timeout=30)
         self.note()
