@@ -98,13 +98,13 @@ def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Co
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH_SIZE)):
         if node.repository.touch(batch)[0]:
-            yield from (content for content in batch if node.repository.lacking([content])[0])
+            yield from (content for content in batch if node.repository.chunks_to_fetch([content])[0])
 
 
 def missing_chunks(node: Node, content: Content) -> list[bytes]:
     """Return the ids of chunks of a file that this node lacks or cannot read. Blocking."""
     try:
-        return [*node.repository.lacking([content])[0]]
+        return [*node.repository.chunks_to_fetch([content])[0]]
     except LostChunkError as error:
         return [*error.chunks]
 

@@ -212,7 +212,7 @@ class Repository(PlainRepository):
             ended(content)
         return contents
 
-    def lacking(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
+    def chunks_to_fetch(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
         """Return the chunks that must be fetched before these files can be read on this node.
 
         Returns the size of each chunk by id, and whether the chunks are manifest pieces. If they

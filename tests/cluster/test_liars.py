@@ -245,7 +245,7 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
     # 8 GiB of one-byte chunks, which is within every size limit.
     forged = Content(bytes(32), size * 32, 4, pack_references([(name, size)] * 32))
     assert "more chunks than any file needs" in refused(ours, liar, forged)
-    assert ours.lacking([forged]) == ({}, False)
+    assert ours.chunks_to_fetch([forged]) == ({}, False)
 
 
 @pytest.mark.parametrize("depth", [0, 1])

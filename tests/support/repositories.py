@@ -105,7 +105,7 @@ def pull(target: Repository, source: Repository) -> MergeCounts:
         if not version.deleted and version.kind == 2
     ]
     while True:
-        wanted, _ = target.lacking(contents)
+        wanted, _ = target.chunks_to_fetch(contents)
         if not wanted:
             break
         target.receive_chunks(source.stored_chunks(list(wanted)))

@@ -210,7 +210,7 @@ def _is_here(node: Node, path: TreePath) -> bool | None:
     if sight is None or sight.winner.kind != Kind.FILE:
         return None
     try:
-        return not node.repository.lacking([sight.winner.content])[0]
+        return not node.repository.chunks_to_fetch([sight.winner.content])[0]
     except CorruptError:
         return False
 

@@ -226,7 +226,7 @@ def _is_retained(node: Node, view: View, path: paths.TreePath, name: str) -> boo
     kept = (one.version.content for one in past)
     found = next((one for one in kept if name and one.hash.hex() == name), None)
     with suppress(CorruptError):
-        return found is not None and not node.repository.lacking([found])[0]
+        return found is not None and not node.repository.chunks_to_fetch([found])[0]
     return False
 
 

@@ -178,7 +178,7 @@ def _require_holders(node: Node) -> None:
             if holders is None or not reached.isdisjoint(holders):
                 continue
             contents = [v.content for v in decode_entry(data).versions if v.kind == Kind.FILE]
-            if node.repository.lacking(contents)[0]:
+            if node.repository.chunks_to_fetch(contents)[0]:
                 names = node.member.node_names()
                 away = ", ".join(names.get(one) or f"node {one}" for one in holders)
                 raise UnavailableError(

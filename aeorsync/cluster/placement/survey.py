@@ -197,7 +197,7 @@ def _is_complete(repository: Repository, content: Content, held: set[bytes]) -> 
     if not content.depth:
         return all(name in held for name, _ in references(content.refs))
     try:
-        return not repository.lacking([content])[0]
+        return not repository.chunks_to_fetch([content])[0]
     except CorruptError:
         return True  # its manifest is invalid, and no other node has a better one
 

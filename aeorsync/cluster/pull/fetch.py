@@ -176,7 +176,7 @@ class SpaceCheck:
         return bool(given_up)
 
     def _space_needed(self, content: Content) -> int:
-        lacking, are_pieces = self._repository.lacking([content])
+        lacking, are_pieces = self._repository.chunks_to_fetch([content])
         # While manifest pieces are missing, the sizes of the data chunks are not known.
         return len(lacking) if are_pieces else sum(lacking.values())
 
@@ -341,7 +341,7 @@ def _failure_reason(
     repository: Repository, content: Content, lost: dict[bytes, str]
 ) -> str | None:
     try:
-        wanted, are_pieces = repository.lacking([content])
+        wanted, are_pieces = repository.chunks_to_fetch([content])
     except CorruptError as error:
         return error.message
     if len(wanted) > _max_chunks(are_pieces=are_pieces):

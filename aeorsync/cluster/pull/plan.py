@@ -154,7 +154,7 @@ def _blocking_failures(repository: Repository, plan: Plan, failed: FailedFiles) 
 def _is_absent(repository: Repository, content: Content) -> bool:
     """Return whether a file lacks chunks here, but is not known to break any rule."""
     try:
-        return bool(repository.lacking([content])[0])
+        return bool(repository.chunks_to_fetch([content])[0])
     except CorruptError:
         return False
 

@@ -311,7 +311,7 @@ def find_missing_chunks(
     reader: FileReader,
     contents: Collection[Content],
 ) -> tuple[dict[bytes, int], bool]:
-    """Return the missing chunks of the given files. See `Repository.lacking`.
+    """Return the missing chunks of the given files. See `Repository.chunks_to_fetch`.
 
     ``missing`` is `Store.missing`, or `Store.touch` if the caller depends on the files.
     """

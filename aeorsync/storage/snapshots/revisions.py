@@ -53,7 +53,7 @@ class PastRevision:
         Raises `UnavailableError` if some chunks of the file have not reached this node yet.
         """
         is_limited = self._repository.placement.is_limited
-        if not is_limited and self._repository.lacking([content])[0]:
+        if not is_limited and self._repository.chunks_to_fetch([content])[0]:
             raise UnavailableError(
                 "this file's content is incomplete on this node; use another node, or try later"
             )

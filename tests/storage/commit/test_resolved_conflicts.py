@@ -85,7 +85,7 @@ def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, cloc
         with node.view() as view:
             known = find_resolved_conflict(view, "/f", settled.id)
         can_be_undone = (
-            known is not None and not node.lacking([one.content for one in known.sides])[0]
+            known is not None and not node.chunks_to_fetch([one.content for one in known.sides])[0]
         )
         assert kept(node) == left
         assert can_be_undone is bool(entry_at(node, "/deleted")) is bool(left)

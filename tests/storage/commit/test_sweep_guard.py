@@ -75,5 +75,5 @@ def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(
     assert b"".join(node.read(old)) == b"old"
     clock.now += 26 * HOUR_MS
     GarbageCollector(node, clock).run()
-    assert node.lacking([old])[0]
+    assert node.chunks_to_fetch([old])[0]
     assert get(node, "/away/text") == b"new"

@@ -174,7 +174,7 @@ def test_rewriting_a_chunk_extends_its_grace_period_but_a_lookup_does_not(
     file = leave(node)
     assert collect(node, clock, DAY_MS).chunks == 0
     clock.now += 10 * DAY_MS
-    assert node.lacking([file.content])[0] == {}
+    assert node.chunks_to_fetch([file.content])[0] == {}
     assert collect(node, clock, 0).chunks == 1
 
 
@@ -442,7 +442,7 @@ def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
     clock.ahead = -2 * DAY_MS
     file = leave(node)  # and not committed yet
     running.run(deleted=True)
-    assert node.lacking([file.content])[0] == {}
+    assert node.chunks_to_fetch([file.content])[0] == {}
 
 
 def test_writers_and_readers_meet_no_failure_while_collections_run(

@@ -30,7 +30,7 @@ def pull_filtered(target: Repository, source: Repository) -> None:
         items = [*view.walk(system=True), *view.tombstones(system=True)]
     entries = [(key, parse_entry(data)) for key, data in items if key_matches_filter(FILTER, key)]
     versions = (one for _, entry in entries for one in entry.versions)
-    wanted, _ = target.lacking([one.content for one in versions if one.kind == 2])
+    wanted, _ = target.chunks_to_fetch([one.content for one in versions if one.kind == 2])
     target.receive_chunks(source.stored_chunks(list(wanted)))
     target.apply(entries, source.head.node).result(30)
 

@@ -212,7 +212,7 @@ async def _undelete(run: Small, at: int, path: str) -> None:
     # As the API does: of what was deleted before it came here, the bytes may be elsewhere.
     if (
         entry is not None
-        and not node.repository.lacking([visible_versions(entry).winner.content])[0]
+        and not node.repository.chunks_to_fetch([visible_versions(entry).winner.content])[0]
     ):
         commit(node, lambda draft: undelete(draft, parse(path)))
 
@@ -248,7 +248,7 @@ async def _undo(run: Small, at: int, path: str, which: int) -> None:
     with node.repository.view() as view:
         known = find_resolved_conflict(view, parse(path), settled.id)
     # As the API does: the bytes may have been given up before they came here.
-    if known is None or node.repository.lacking([side.content for side in known.sides])[0]:
+    if known is None or node.repository.chunks_to_fetch([side.content for side in known.sides])[0]:
         return
     seen = run.history.closure([settled.dot])
 

@@ -77,7 +77,7 @@ def _check_past(run: "Small", nodes: list[Node]) -> None:
         version = found.version
         if version.kind != Kind.FILE:
             continue
-        there = [one for one in nodes if not one.repository.lacking([version.content])[0]]
+        there = [one for one in nodes if not one.repository.chunks_to_fetch([version.content])[0]]
         if not there and run.has_forgotten:
             continue
         require(there, f"no node has the bytes of {version.id}, which was replaced")

@@ -66,7 +66,7 @@ def _lacks(node: Node, root: bytes) -> bool:
         for version in entry.versions
         if version.kind == Kind.FILE and not version.deleted
     ]
-    return bool(node.repository.lacking(contents)[0])
+    return bool(node.repository.chunks_to_fetch(contents)[0])
 
 
 @step("forget snapshot", PASTS)

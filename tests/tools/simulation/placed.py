@@ -638,5 +638,5 @@ async def _undelete(run: Placed, at: int, path: str) -> None:
         return
     content = last_deleted_version(entry).content
     await SnapshotTreeFetcher(node.repository, node.source).fetch_contents([content])
-    if not node.repository.lacking([content])[0]:
+    if not node.repository.chunks_to_fetch([content])[0]:
         commit(node, lambda draft: undelete(draft, parse(path)))
