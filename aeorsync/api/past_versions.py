@@ -97,7 +97,7 @@ def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Co
     """Yield the contents that are incomplete on this node. Pin the others for a day."""
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH_SIZE)):
-        if node.repository.touch(batch)[0]:
+        if node.repository.touch_file_chunks(batch)[0]:
             yield from (content for content in batch if node.repository.chunks_to_fetch([content])[0])
 
 

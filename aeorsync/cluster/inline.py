@@ -72,7 +72,7 @@ def store_inline(
     if not contents:
         return NO_INLINE
     try:
-        lacking, are_pieces = repository.touch(list(contents))
+        lacking, are_pieces = repository.touch_file_chunks(list(contents))
         received = (
             {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
         )

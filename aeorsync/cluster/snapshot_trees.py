@@ -77,7 +77,7 @@ class SnapshotTreeFetcher:
 
         Raises UnavailableError if no reachable peer has all of them.
         """
-        if (await blocking.run(self._repository.touch, contents))[0]:
+        if (await blocking.run(self._repository.touch_file_chunks, contents))[0]:
             await self._fetch_files(list(contents))
 
     async def fetch_incomplete_trees(self) -> bool:
@@ -196,7 +196,7 @@ class SnapshotTreeFetcher:
 
     async def _fetch_files(self, contents: list[Content]) -> None:
         left, _ = await self._source.fetch_files(contents)
-        if left and (await blocking.run(self._repository.touch, left))[0]:
+        if left and (await blocking.run(self._repository.touch_file_chunks, left))[0]:
             raise UnavailableError(
                 f"{len(left)} files are not fully available from any reachable peer"
             )

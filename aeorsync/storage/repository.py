@@ -221,7 +221,7 @@ class Repository(PlainRepository):
         """
         return find_missing_chunks(self._store.missing, self._reader, contents)
 
-    def touch(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
+    def touch_file_chunks(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
         """Like `find_missing_chunks`, but also protect the stored chunks for a day."""
         return find_missing_chunks(self._store.touch, self._reader, contents)
 

@@ -229,5 +229,5 @@ def _first_bytes(repository: Repository, content: Content) -> bytes:
 
 def _has_bytes(repository: Repository, version: Version) -> bool:
     with suppress(CorruptError):
-        return version.kind != Kind.FILE or not repository.touch([version.content])[0]
+        return version.kind != Kind.FILE or not repository.touch_file_chunks([version.content])[0]
     return False

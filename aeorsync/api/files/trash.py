@@ -243,7 +243,7 @@ def _verify_restorable(node: Node, path: TreePath) -> Content | None:
     last = _last_deleted(node, path)
     if last is None:
         return None
-    if node.repository.touch([last.content])[0]:
+    if node.repository.touch_file_chunks([last.content])[0]:
         raise NotFoundError(f"the bytes of {path} are no longer on any node that can be reached")
     if last.kind == Kind.FILE:
         # If the deletion came from a peer, this node has not checked the deleted file yet.

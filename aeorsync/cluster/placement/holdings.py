@@ -258,7 +258,7 @@ class Holdings:
                     if not _is_live(entry, content):
                         # The file may have been restored on the requesting node, and could be
                         # collected here before that change arrives.
-                        self.repository.touch([content])
+                        self.repository.touch_file_chunks([content])
                     if content not in proven:
                         proven[content] = _is_intact(reader, content)
                     if proven[content]:

@@ -309,7 +309,7 @@ def find_missing(
 ) -> MissingChunks:
     """Ask the store which chunks some files lack, and keep the others. Blocking."""
     try:
-        wanted, are_pieces = repository.touch(contents)
+        wanted, are_pieces = repository.touch_file_chunks(contents)
     except CorruptError:
         pass  # one file is damaged; the loop below finds out which
     else:
@@ -321,7 +321,7 @@ def find_missing(
         if reason is not None:
             failed[content] = reason
     kept = [content for content in contents if content not in failed]
-    wanted, are_pieces = repository.touch(kept)
+    wanted, are_pieces = repository.touch_file_chunks(kept)
     return MissingChunks(wanted, kept, failed, are_pieces)
 
 
