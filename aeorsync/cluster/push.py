@@ -446,7 +446,7 @@ class PushReceiver:
             self._record_expected_chunks(sender, lacking)
             return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
         items = [(item.key, item.entry) for item in complete.new_entries]
-        applied = await blocking.await_result(repository.apply(items, sender))
+        applied = await blocking.await_result(repository.merge_peer_entries(items, sender))
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge
         takes_everything = not (any(filters) or complete.problems)

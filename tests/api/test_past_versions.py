@@ -114,7 +114,7 @@ def test_receiver_keeps_versions_discarded_by_an_older_node(
         put(older, "/a", b"merged")
         entry = entry_at(older, "/a")
         call.repository.receive_chunks(older.stored_chunks([entry.versions[0].content.refs[:32]]))
-    call.repository.apply([(b"a", entry)], 2).result(timeout=30)
+    call.repository.merge_peer_entries([(b"a", entry)], 2).result(timeout=30)
     assert sorted(kept(call)) == [b"loser", b"winner"]
 
 

@@ -190,14 +190,14 @@ def test_interrupted_push_resumes_without_resending_chunks(
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 1)
     put_each(ours, {f"/f{i}": bytes([i]) for i in range(4)})
-    real, calls = theirs.apply, count(1)
+    real, calls = theirs.merge_peer_entries, count(1)
 
     def failing(*given: Any) -> object:
         if next(calls) in {1, 4}:
             raise UnavailableError("the disk is full")
         return real(*given)
 
-    monkeypatch.setattr(theirs, "apply", failing)
+    monkeypatch.setattr(theirs, "merge_peer_entries", failing)
     for held in (0, 2):
         with pytest.raises(UnavailableError, match="disk is full"):
             pushed(ours, peer)

@@ -109,7 +109,7 @@ def pull(target: Repository, source: Repository) -> MergeCounts:
         if not wanted:
             break
         target.receive_chunks(source.stored_chunks(list(wanted)))
-    return target.apply(entries, source.head.node).result(timeout=30)
+    return target.merge_peer_entries(entries, source.head.node).result(timeout=30)
 
 
 def exchange(*repositories: Repository) -> None:

@@ -181,7 +181,7 @@ class _Import:
         """Merge the entries, with one commit per page."""
         changed = conflicts = 0
         for page in self._pages("applying"):
-            applied = self.repository.apply(page, 0).result()
+            applied = self.repository.merge_peer_entries(page, 0).result()
             changed += applied.changed
             conflicts += applied.conflicts
         return ImportResult(found.header, found.entries, found.skipped, changed, conflicts)

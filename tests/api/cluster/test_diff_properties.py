@@ -96,7 +96,7 @@ def test_entries_from_a_node_are_not_echoed_back_to_it(history: list[Operation],
     for operation in history[at:]:
         perform(source, operation)
     ours = everything(target)
-    target.apply(list(everything(source).items()), via=5).result(timeout=30)
+    target.merge_peer_entries(list(everything(source).items()), via=5).result(timeout=30)
     reader.catch_up()
     for key in reader.told[before:]:
         # The source receives only entries that differ from its own.

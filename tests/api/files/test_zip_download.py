@@ -126,7 +126,7 @@ def test_entries_below_a_path_that_is_a_file_are_omitted(call: Browser) -> None:
     with node.repository.view() as view:
         copy = view.live_entry(parse("/d/a"))
     assert copy is not None
-    node.repository.apply([(b"d\0a\0inside", copy)], 9).result()
+    node.repository.merge_peer_entries([(b"d\0a\0inside", copy)], 9).result()
     assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a"]
 
 

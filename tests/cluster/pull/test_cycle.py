@@ -192,7 +192,7 @@ def test_the_cursor_is_recorded_last(
     with pytest.raises(UnavailableError):
         cycle(ours, peer)
     peer.status.clear()
-    monkeypatch.setattr(ours, "apply", lambda *_: 1 / 0)
+    monkeypatch.setattr(ours, "merge_peer_entries", lambda *_: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         cycle(ours, peer)
     assert recorded(ours, peer) is None

@@ -151,7 +151,7 @@ def test_receiving_edits_page_by_page_does_not_duplicate_history(node, other, cl
     other.receive_chunks(node.stored_chunks([chunk_id(b"two")]))
     for row in node.changes(told, 100):
         with node.view() as view:
-            other.apply([(row.key, view.entry(row.key))], 7).result()
+            other.merge_peer_entries([(row.key, view.entry(row.key))], 7).result()
     assert past(other, "/5") == {b"one": "replaced"}
     assert (other.head.n, other.head.graves) == (written, node.head.graves)
 
@@ -162,7 +162,7 @@ def test_overwriting_renews_a_history_entry_received_from_a_peer(node, other, cl
     put(node, "/f", b"two")
     place = replaced_version_key(to_key("/f"), first)
     with node.view() as view:  # the cycle is interrupted before the edit
-        other.apply([(place, view.entry(place))], 7).result()
+        other.merge_peer_entries([(place, view.entry(place))], 7).result()
     clock.now += 29 * DAY_MS
     put(other, "/f", b"three")
     exchange(node, other)

@@ -29,7 +29,7 @@ def tell(node: Repository, path: str) -> None:
     put(peer, path, b"only there")
     with peer.view() as view:
         items = [(key, decode_entry(data)) for key, data in view.walk()]
-    node.apply(items, 8).result(10)
+    node.merge_peer_entries(items, 8).result(10)
 
 
 def test_entry_without_content_is_accepted_for_a_file_placed_elsewhere(

@@ -98,7 +98,7 @@ def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     node.receive_chunks(other.stored_chunks(list(held(other))))
     busy = threading.Event()
     node.commit(lambda _: busy.wait(30))
-    waiting = [node.apply([(key, decode_entry(record))], 8)]
+    waiting = [node.merge_peer_entries([(key, decode_entry(record))], 8)]
     for number in range(5):
         state = FileState(node.store_bytes(b"%d" % number), "text/plain")
         waiting.append(node.commit(partial(put_file, path="/0/0", file=state), alone=True))

@@ -396,7 +396,7 @@ def test_a_peers_entry_whose_chunks_were_swept_before_it_was_applied_is_refused(
     leave(node)
     assert collect(node, clock).chunks == 1
     with pytest.raises(UnavailableError):
-        node.apply([(b"a", entry_at(other, "/a"))], 8).result(30)
+        node.merge_peer_entries([(b"a", entry_at(other, "/a"))], 8).result(30)
     pull(node, other)
     assert get(node, "/a") == GARBAGE
 

@@ -32,7 +32,7 @@ def pull_filtered(target: Repository, source: Repository) -> None:
     versions = (one for _, entry in entries for one in entry.versions)
     wanted, _ = target.chunks_to_fetch([one.content for one in versions if one.kind == 2])
     target.receive_chunks(source.stored_chunks(list(wanted)))
-    target.apply(entries, source.head.node).result(30)
+    target.merge_peer_entries(entries, source.head.node).result(30)
 
 
 @pytest.fixture

@@ -209,7 +209,7 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
     clock.now += 10_000
     edit, place = put(node, "/f", b"a boat"), replaced_version_key(b"f", first)
     with node.view() as view:
-        other.apply([(place, view.entry(place))], 7).result(30)
+        other.merge_peer_entries([(place, view.entry(place))], 7).result(30)
     assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
 
 
@@ -222,7 +222,7 @@ def test_unseen_version_survives_even_if_two_nodes_retained_it(
     put(here, "/docs/new", b"two")
     place = replaced_version_key(to_key("/docs/new"), unseen)
     with here.view() as view:
-        there.apply([(place, view.entry(place))], 7).result()
+        there.merge_peer_entries([(place, view.entry(place))], 7).result()
     put(there, "/docs/new", b"three")
     seen = dict([put(here, PATH, b"later").dot])
     with there.view() as view:
@@ -402,7 +402,7 @@ def test_unseen_file_survives_and_does_not_block_the_purge(
     assert unseen.incarnation == late.incarnation
     # A page of changes may bring a later version before an earlier one.
     here.receive_chunks(there.stored_chunks([chunk_id(b"late")]))
-    here.apply([(to_key("/docs/late"), entry_at(there, "/docs/late"))], 2).result(30)
+    here.merge_peer_entries([(to_key("/docs/late"), entry_at(there, "/docs/late"))], 2).result(30)
     purge(here, "/docs")
     exchange(here, there)
     assert carry_out(here, clock)

@@ -279,7 +279,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
 ) -> None:
     put(other, "/away/film", film := bytes(range(256)) * 20_000)
     node.placement, asked = Keeps(), list[Collection[bytes]]()
-    node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
+    node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(
         UnavailableError, match="/away/film cannot be exported: only other nodes store it"
     ):
@@ -306,7 +306,7 @@ def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
 
     put_with_manifest(other, "/away/film", BIG)
     node.placement = Keeps()
-    node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
+    node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(UnavailableError, match="only other nodes store it"):
         write(node, tmp_path)
     (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))

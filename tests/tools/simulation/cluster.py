@@ -219,7 +219,7 @@ class Cluster:
             names = [c.refs[:32] for c in item.contents if c.refs]
             asker.repository.receive_chunks(server.repository.stored_chunks(names))
         news = [(item.key, item.entry) for item in plan.new_entries]
-        asker.repository.apply(news, server.id).result(timeout=30)
+        asker.repository.merge_peer_entries(news, server.id).result(timeout=30)
         self.note()
 
     def _context(self, asker: Sim, server: Sim) -> PeerContext:
