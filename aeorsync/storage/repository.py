@@ -254,7 +254,7 @@ class Repository(PlainRepository):
         )
         return MergeCounts(len(changed), conflicts, files)
 
-    def forget(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
+    def remove_tombstones(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
         """Remove tombstones from the trees. `core.replication.knowledge` defines when.
 
         Tombstones that have changed meanwhile are kept. The future returns the number removed.

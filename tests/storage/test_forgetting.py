@@ -36,7 +36,7 @@ def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) ->
         put(node, "/kept", b"1")
         node.add_commit_listener(told.append)
         before = node.head
-        assert node.forget([grave]).result(30) == 1
+        assert node.remove_tombstones([grave]).result(30) == 1
         assert (node.head.root, node.head.seq, node.head.n) == (before.root, before.seq, before.n)
         assert (node.head.graves, told) == (EMPTY_ROOT, [])
     with closing(open_repository(tmp_path)) as again:
@@ -50,7 +50,7 @@ def test_open_view_still_sees_dropped_tombstones(tmp_path: Path) -> None:
         with node.view() as view:
             graves = list(view.tombstones())
             assert (
-                node.forget([(key, decode_entry(data)) for key, data in graves]).result(30) == 300
+                node.remove_tombstones([(key, decode_entry(data)) for key, data in graves]).result(30) == 300
             )
             for number in range(3):
                 put(node, f"/new{number}", b"1")
@@ -64,9 +64,9 @@ def test_changed_tombstone_or_recreated_path_is_not_dropped(
     node: Repository,
 ) -> None:
     old, new = buried(node), buried(node)
-    assert (node.forget([old]).result(30), entry_at(node, "/a")) == (0, new[1])
+    assert (node.remove_tombstones([old]).result(30), entry_at(node, "/a")) == (0, new[1])
     put(node, "/a", b"2")
-    assert (node.forget([new]).result(30), files(node)) == (0, {"/a": b"2"})
+    assert (node.remove_tombstones([new]).result(30), files(node)) == (0, {"/a": b"2"})
 
 
 def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
@@ -103,7 +103,7 @@ def test_recreated_path_does_not_conflict_with_a_tombstone_on_a_peer(
 ) -> None:
     grave = buried(node)
     exchange(node, other)
-    assert node.forget([grave]).result(30) == 1
+    assert node.remove_tombstones([grave]).result(30) == 1
     put(node, "/a", b"new")
     exchange(node, other)
     assert node.head.root == other.head.root

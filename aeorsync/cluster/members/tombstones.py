@@ -159,7 +159,7 @@ class TombstoneCollector:
         forgotten = 0
         while True:
             if survey.droppable:
-                forgotten += self._repository.forget(survey.droppable).result()
+                forgotten += self._repository.remove_tombstones(survey.droppable).result()
             if len(survey.droppable) < BATCH:
                 polled = self._poll(survey)
                 return ForgetReport(forgotten + polled, survey.waiting - polled)
@@ -178,7 +178,7 @@ class TombstoneCollector:
             self._polls.kept.clear()
             self._kept_since = self._wall.now_ms()
         batches = (free[at : at + BATCH] for at in range(0, len(free), BATCH))
-        return sum(self._repository.forget(batch).result() for batch in batches)
+        return sum(self._repository.remove_tombstones(batch).result() for batch in batches)
 
     def _plan(self) -> ForgetPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.

@@ -193,7 +193,7 @@ class PurgeWorker:
         # Report first, so that this node is not done until it has collected garbage again.
         self._report_status(purge, _REWRITING if found.records else _REMOVING_HISTORY)
         for at in range(0, len(found.past), _BATCH):
-            self._repository.forget(found.past[at : at + _BATCH]).result()
+            self._repository.remove_tombstones(found.past[at : at + _BATCH]).result()
         for at in range(0, len(found.deleted), _BATCH):
             keys = found.deleted[at : at + _BATCH]
             self._repository.commit(partial(purge_late_deletions, keys=keys)).result()

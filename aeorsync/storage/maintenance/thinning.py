@@ -62,7 +62,7 @@ def remove_surplus_versions(repository: Repository) -> int:
     with repository.view() as view:
         found = _find_surplus_tombstones(repository, view)
         while batch := list(islice(found, BATCH)):
-            removed += repository.forget(batch).result()
+            removed += repository.remove_tombstones(batch).result()
     return removed
 
 

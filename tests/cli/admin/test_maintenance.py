@@ -108,7 +108,7 @@ def test_a_patch_export_reports_an_omitted_deletion(aeorsync: Call, data: Path) 
     with closing(open_repository(data)) as repository:
         take_snapshot(repository, "monday")
         remove(repository, "/b.txt")
-        repository.forget([(b"b.txt", entry_at(repository, "/b.txt"))]).result(30)
+        repository.remove_tombstones([(b"b.txt", entry_at(repository, "/b.txt"))]).result(30)
     done = aeorsync("export", "-D", data, "--from", "monday", data / "patch")
     assert "omits 1 deletion that" in done.out
 

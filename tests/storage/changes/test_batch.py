@@ -165,7 +165,7 @@ def test_deleting_a_missing_or_expired_path_succeeds(node: Repository) -> None:
     gone = DeleteChange("/a", put(node, "/a", b"1").context)
     commit(node, gone, knows=True)
     commit(node, gone, knows=True)
-    assert node.forget([(b"a", entry_at(node, "/a"))]).result(30) == 1
+    assert node.remove_tombstones([(b"a", entry_at(node, "/a"))]).result(30) == 1
     commit(node, gone, knows=True)
     assert entry_at(node, "/a") is None
 

@@ -100,6 +100,6 @@ def test_an_import_brings_back_the_history_of_a_file_that_stays(
             for one in related_entries_in_view(view, parse("/d"))
             if one[0].startswith(HISTORY_PREFIXES)
         ]
-    edge.forget(past).result(30)
+    edge.remove_tombstones(past).result(30)
     import_archive(edge, tmp_path / "old.export", system=True)
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])

@@ -504,7 +504,7 @@ def test_importing_an_older_export_skips_purged_files(
     purge(here)
     assert carry_out(here, clock)
     for path in ("/docs/7", *[PATH] * is_forgotten):
-        assert here.forget([(to_key(path), entry_at(here, path))]).result(30) == 1
+        assert here.remove_tombstones([(to_key(path), entry_at(here, path))]).result(30) == 1
 
     import_archive(here, tmp_path / "old.export", system=system)
     assert "/docs/7" in files(here)

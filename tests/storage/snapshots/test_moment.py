@@ -187,7 +187,7 @@ def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_del
         do(node, delete, "/f")
     with node.view() as view:
         past = [*view.tombstones(REPLACED_PATH, system=True), *view.tombstones()]
-    node.forget([(key, decode_entry(data)) for key, data in past]).result()
+    node.remove_tombstones([(key, decode_entry(data)) for key, data in past]).result()
     do(node, restore_moment, "/", then, EVERYTHING, around=snapshots_around(node, then))
     assert files(node) == {"/f": b"in a snapshot"}
 
@@ -270,7 +270,7 @@ def test_a_move_and_a_deletion_by_a_node_that_records_no_arrivals_are_dated(node
     do(node, delete, "/new")
     with node.view() as view:
         records = [row for row in view.tombstones(system=True) if row[0].startswith(SETTLED)]
-    assert node.forget([(key, decode_entry(data)) for key, data in records]).result()
+    assert node.remove_tombstones([(key, decode_entry(data)) for key, data in records]).result()
     go_back(node, then)
     assert files(node) == {"/old": b"text"}
 

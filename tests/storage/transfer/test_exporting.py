@@ -144,7 +144,7 @@ def test_patch_reports_deletions_whose_tombstones_have_expired(
     take_snapshot(source, "monday")
     remove(source, "/empty")
     remove(source, "/big")
-    source.forget([(b"big", entry_at(source, "/big"))]).result(30)
+    source.remove_tombstones([(b"big", entry_at(source, "/big"))]).result(30)
     assert export(source, tmp_path / "patch", now_ms=NOW, base="monday").forgotten == 1
     with capture_logs() as logged:
         list(stream(source, now_ms=NOW, base="monday"))

@@ -80,7 +80,7 @@ def _forgets_early(self: tombstones.TombstoneCollector) -> object:
     with self._repository.view() as view:
         every = [(key, decode_entry(data)) for key, data in view.tombstones()]
     if every:
-        self._repository.forget(every).result()
+        self._repository.remove_tombstones(every).result()
     return survey
 
 
