@@ -130,7 +130,7 @@ class Draft:
         self._sorted: list[bytes] = []  # keys edited so far, also by undone operations
         self._unsorted: list[bytes] = []  # keys edited since the list was last sorted
         self._merged: set[bytes] = set()
-        self.told: set[bytes] = set()  # keys that the current operation merged from a peer
+        self.peer_merged_keys: set[bytes] = set()  # keys that the current operation merged from a peer
         self.author = dots.NO_AUTHOR  # author of the current operation, see `core.dots`
         self.operations = 0  # number of operations kept
         # The commit that `commit` returned; None before that, and when nothing changed.
@@ -141,7 +141,7 @@ class Draft:
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
         self._read_keys, self._read_subtrees = set(), set()
-        self.told, self._leading_tombstones, self._adopted = set(), [], None
+        self.peer_merged_keys, self._leading_tombstones, self._adopted = set(), [], None
         self._undo_point = self.node, self.last_dot, self.owns_incarnation, len(self.ended_dots)
 
     def keep_operation(self) -> None:
@@ -361,7 +361,7 @@ class Draft:
             return False
         self._replace(key, ours, merged, via=via if merged == sent else 0)
         self._merged.add(key)
-        self.told.add(key)
+        self.peer_merged_keys.add(key)
         return True
 
     def write_tombstones(self, tombstones: Iterable[Tombstone]) -> None:

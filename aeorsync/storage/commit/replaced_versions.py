@@ -98,7 +98,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
         for version in () if before is None else _versions_to_retain(draft, key, before, after):
             if retention_s(from_key(key)):
                 retain_version(draft, key, version)
-        if key not in draft.told:
+        if key not in draft.peer_merged_keys:
             arrivals.note(key, before, after)
     arrivals.finish()
 
@@ -106,7 +106,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
 def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a change supersedes and that this node must retain."""
     hidden = newly_hidden_versions(before, after)
-    if key in draft.told:
+    if key in draft.peer_merged_keys:
         lost = [
             old
             for old in replaced_versions(before, after)

@@ -89,7 +89,7 @@ class SweepGuard:
         added = {
             version.content
             for key, _, entry in draft.edits()
-            if not (key in draft.told and self._placement().is_limited_at(key))
+            if not (key in draft.peer_merged_keys and self._placement().is_limited_at(key))
             for version in entry.versions
             if version.kind == Kind.FILE and not version.deleted
         }
