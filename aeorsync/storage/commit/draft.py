@@ -1,6 +1,6 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
-The writer thread calls `begin` and runs an operation on the draft. It then calls `keep_operation`
+The writer thread calls `begin_operation` and runs an operation on the draft. It then calls `keep_operation`
 if the operation succeeded, or `undo_operation` if it failed. Each operation sees the edits of the
 earlier successful operations. A draft never writes to the store.
 """
@@ -136,7 +136,7 @@ class Draft:
         # The commit that `commit` returned; None before that, and when nothing changed.
         self.built_commit: Commit | None = None
 
-    def begin(self, author: int = dots.NO_AUTHOR) -> None:
+    def begin_operation(self, author: int = dots.NO_AUTHOR) -> None:
         """Start an operation of an author, see `core.dots`."""
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []
@@ -480,7 +480,7 @@ class Draft:
         """
         self._incarnation, self._n = last or (new_incarnation(), 0)
         self.owns_incarnation = True
-        self.begin(author)
+        self.begin_operation(author)
 
     def detached_edits(self) -> DetachedEdits:
         """Return the edits of the operation that `begin_detached` started."""

@@ -256,7 +256,7 @@ class Writer:
         self.catch_up()
         with self._cache.view() as view:
             draft = self._new_draft(view)
-            draft.begin(by.author)
+            draft.begin_operation(by.author)
             run(draft)
             by.check(draft)
 
@@ -436,7 +436,7 @@ class Writer:
         before: dict[bytes, bytes],
     ) -> tuple[Any, Exception | None]:
         by = operation.by
-        draft.begin(by.author)
+        draft.begin_operation(by.author)
         try:
             if by.stored_response is not None:
                 by.stored_response.reject_duplicate(before)

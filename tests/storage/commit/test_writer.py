@@ -109,7 +109,7 @@ def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
     first(draft)
     for operation in others:
         draft.keep_operation()
-        draft.begin()
+        draft.begin_operation()
         operation(draft)
 
 
