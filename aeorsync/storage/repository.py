@@ -260,7 +260,7 @@ class Repository(PlainRepository):
         Tombstones that have changed meanwhile are kept. The future returns the number removed.
         """
         return self._writer.submit(
-            lambda draft: sum(draft.forget(key, entry) for key, entry in tombstones)
+            lambda draft: sum(draft.remove_tombstone(key, entry) for key, entry in tombstones)
         )
 
     def is_too_far_ahead(self, entry: Entry) -> bool:

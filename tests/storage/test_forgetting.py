@@ -76,7 +76,7 @@ def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
     file = FileState(node.store_bytes(b"2"), "text/plain")
 
     def both(draft: Draft, path: str) -> None:
-        assert draft.forget(key, entry)
+        assert draft.remove_tombstone(key, entry)
         put_file(draft, path, file)
 
     with pytest.raises(BadRequestError):

@@ -389,7 +389,7 @@ class Draft:
             self.write_tombstones(resolution_records(key, before, after))
         self._set(key, after, via)
 
-    def forget(self, key: bytes, entry: Entry) -> bool:
+    def remove_tombstone(self, key: bytes, entry: Entry) -> bool:
         """Remove a tombstone from the trees; return False if the entry has changed meanwhile.
 
         No feed row is written, because no reader has to act on the removal. The tombstone is kept
