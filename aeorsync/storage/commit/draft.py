@@ -133,7 +133,7 @@ class Draft:
         self.peer_merged_keys: set[bytes] = set()  # keys that the current operation merged from a peer
         self.author = dots.NO_AUTHOR  # author of the current operation, see `core.dots`
         self.operations = 0  # number of operations kept
-        # The commit that `commit` returned; None before that, and when nothing changed.
+        # The commit that `build_commit` returned; None before that, and when nothing changed.
         self.built_commit: Commit | None = None
 
     def begin_operation(self, author: int = dots.NO_AUTHOR) -> None:
@@ -189,7 +189,7 @@ class Draft:
         return hlc.wall_ms(hlc.next_stamp(self._stamp, self.now_ms))
 
     def mark_possible_collision(self, path: TreePath) -> None:
-        """Make `commit` check whether a path is now both a file and a folder."""
+        """Make `build_commit` check whether a path is now both a file and a folder."""
         self._merged.add(to_key(path))
 
     # Reading
@@ -530,7 +530,7 @@ class Draft:
 
     # Committing
 
-    def commit(self, cache: NodeCache) -> Commit | None:
+    def build_commit(self, cache: NodeCache) -> Commit | None:
         """Return the commit with the edits of all kept operations; None when nothing changed."""
         before = self.view.head
         visible: dict[bytes, bytes | None] = {}

@@ -400,7 +400,7 @@ class Writer:
             results = [
                 self._run_operation(draft, operation, responses, before) for operation in group
             ]
-            commit = draft.commit(self._cache)
+            commit = draft.build_commit(self._cache)
         if responses:
             commit = msgspec.structs.replace(commit or Commit(head, head), answers=responses)
         if commit is None:
