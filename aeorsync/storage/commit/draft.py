@@ -587,7 +587,7 @@ class Draft:
         was, now = None if old is None else visible_versions(old), visible_versions(entry)
         is_live = now.is_live
         if was is not None or (is_live and (key in self._merged or now.losers)):
-            marks.note(key, was, now, is_merged=key in self._merged)
+            marks.check_path(key, was, now, is_merged=key in self._merged)
         has_turned = was is not None and was.is_live != is_live
         return Edit(entry, encode_entry(entry), kind_of(was), kind_of(now), is_live, has_turned)
 
@@ -617,7 +617,7 @@ class ConflictMarks:
         self._above_new: set[bytes] = set()
         self._above_gone: set[bytes] = set()
 
-    def note(
+    def check_path(
         self, key: bytes, was: VisibleVersions | None, now: VisibleVersions, *, is_merged: bool
     ) -> None:
         """Check a path that the commit changes, and its ancestors where needed.
