@@ -68,7 +68,7 @@ def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
         size=version.content.size,
         content_hash=version.content.hash.hex(),
         mtime=version.mtime // 1_000_000,
-        written_at=found.written,
+        written_at=found.arrived_ms,
         given_up_at=found.until,
         end=found.end,
         restore=f"aeorsync restore {shlex.quote(path)} --version {version.id}",

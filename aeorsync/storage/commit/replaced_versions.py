@@ -165,7 +165,7 @@ def retain_version(draft: Draft, key: bytes, version: Version) -> None:
 def _is_worth_retaining(draft: Draft, version: Version) -> bool:
     """Whether a version lasted long enough to retain, or is replaced by another author."""
     if version.deleted:
-        began = PastVersion(version, version.updated, "deleted").written
+        began = PastVersion(version, version.updated, "deleted").arrived_ms
         return version.updated - began >= MIN_LIFETIME_MS
     if version.author != draft.author:
         return True

@@ -74,7 +74,7 @@ class PastVersion(msgspec.Struct, frozen=True):
     arrival: ArrivalTime | None = None  # as recorded, see `storage.commit.arrivals`
 
     @property
-    def written(self) -> int:
+    def arrived_ms(self) -> int:
         """The time at which the state arrived at the path, in milliseconds since the epoch."""
         if self.arrival is not None:
             return self.arrival.when_ms

@@ -47,7 +47,7 @@ def earliest_time(
             return None
         if (first := line.first_after) is not None:
             is_current = is_live and first.version in entry.versions
-            spans.append((first.written, 0 if is_current else first.until))
+            spans.append((first.arrived_ms, 0 if is_current else first.until))
     return _end_of_first_upload(sorted(spans))
 
 

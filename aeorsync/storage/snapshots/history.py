@@ -89,7 +89,7 @@ def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[Pas
     moves = _moves(view, path, access)
     for move in moves:
         for one in past_versions(view, move.source):
-            if one.version.created == move.source_created and one.written <= move.when_ms:
+            if one.version.created == move.source_created and one.arrived_ms <= move.when_ms:
                 yield replace(one, version=replace(one.version, created=moves[0].target_created))
 
 

@@ -180,7 +180,7 @@ def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _
     if line.is_undated:
         return _State(key, (), now, is_known=False)
     if shown := line.shown():
-        return _State(key, tuple(one.version for one in shown), now, shown[0].written)
+        return _State(key, tuple(one.version for one in shown), now, shown[0].arrived_ms)
     older, first = None if line.was_deleted else line.replaced, line.first_after
     # A version may have followed the last known version and no longer be retained.
     since = line.deleted_ms if older is None else older.until
@@ -189,7 +189,7 @@ def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _
         was = max(fitting, key=lambda one: one[0].updated)
         return _State(key, was, now, was[0].updated)
     if older is not None:
-        return _State(key, (older.version,), now, older.written)
+        return _State(key, (older.version,), now, older.arrived_ms)
     if line.deleted_ms or first is None:
         return _State(key, (), now)
     # If the first retained version belongs to an older file, earlier versions may have existed.
@@ -469,10 +469,10 @@ def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[by
     near = [
         one
         for one in deletions.get(first.version.content.hash, ())
-        if one.key != key and first.written - NEAR_MS <= one.when_ms <= first.until + NEAR_MS
+        if one.key != key and first.arrived_ms - NEAR_MS <= one.when_ms <= first.until + NEAR_MS
     ]
 
     def rank(one: Deletion) -> tuple[bool, int]:
-        return one.key.rpartition(b"\0")[2] != name, abs(one.when_ms - first.written)
+        return one.key.rpartition(b"\0")[2] != name, abs(one.when_ms - first.arrived_ms)
 
     yield from (one.key for one in sorted(near, key=rank))

@@ -128,7 +128,7 @@ class PastReader:
             since = max(since, one.until)
             arrival = self._arrivals.find(key, one.version.dot) if has_arrivals else None
             versions.append(one if arrival is None else replace(one, arrival=arrival))
-            is_late = may_stop and name >= self._first_late_name and one.written >= self._before_ms
+            is_late = may_stop and name >= self._first_late_name and one.arrived_ms >= self._before_ms
             if is_late and one.version.kind != Kind.DIRECTORY:
                 return versions, len(rows) - count
         return versions, 0
@@ -196,7 +196,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
     """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
     previous: PastVersion | None = None
     for one, following in zip(versions, [*versions[1:], None], strict=False):
-        deletion = deletion_of(key, one.version, one.written) if one.end == "deleted" else None
+        deletion = deletion_of(key, one.version, one.arrived_ms) if one.end == "deleted" else None
         if one.end == "deleted" and deletion is None:
             continue
         if previous is not None and _is_gap(previous, one):
@@ -217,12 +217,12 @@ def _is_gap(previous: PastVersion, one: PastVersion) -> bool:
     """Whether a version between two retained versions was removed by thinning."""
     is_current = previous.until == previous.version.updated  # both are sides of a conflict
     is_replaced = previous.end == "replaced" and not is_current
-    return is_replaced and one.written - previous.until > _SAME_COMMIT_MS
+    return is_replaced and one.arrived_ms - previous.until > _SAME_COMMIT_MS
 
 
 def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
     """Return the change that introduced a version, or None if the content is unchanged."""
-    version, when = one.version, one.written
+    version, when = one.version, one.arrived_ms
     if version.base == RESTORED_BASE:
         return change_of(key, version, when, "restored")
     if previous is None:
@@ -245,14 +245,14 @@ def _is_first(one: PastVersion) -> bool:
     """Whether the oldest retained version of a path was also its first version."""
     if one.arrival is not None:
         return one.arrival.is_first
-    return not one.version.base or one.written - one.version.created < _SAME_COMMIT_MS
+    return not one.version.base or one.arrived_ms - one.version.created < _SAME_COMMIT_MS
 
 
 def _is_save(gone: PastVersion, following: PastVersion) -> bool:
     """Whether a deletion was only part of saving the next version of the same file."""
     old, new = gone.version, following.version
     return (
-        0 <= following.written - gone.until < SAVE_WINDOW_MS
+        0 <= following.arrived_ms - gone.until < SAVE_WINDOW_MS
         and new.created == old.created
         and new.base != RESTORED_BASE
         and new.content.hash != old.content.hash

@@ -44,7 +44,7 @@ class Timeline:
 
     def add_current(self, one: PastVersion) -> None:
         """Add a current version of the path. Call this after adding all past versions."""
-        if one.written > self.when_ms:
+        if one.arrived_ms > self.when_ms:
             self.add(one)
             return
         # A peer's record may end late, because it records when that node received the change.
@@ -53,7 +53,7 @@ class Timeline:
 
     def add(self, one: PastVersion) -> None:
         """Add a version that has ended."""
-        written = one.written
+        written = one.arrived_ms
         if written > self.when_ms:
             if self.first_after is None or _version_sort_key(one) < _version_sort_key(
                 self.first_after
@@ -71,14 +71,14 @@ class Timeline:
     @property
     def is_undated(self) -> bool:
         """Whether the path was changed at an unknown time, before or after `when_ms`."""
-        known = [one.written for one in (*self.present, self.replaced) if one is not None]
+        known = [one.arrived_ms for one in (*self.present, self.replaced) if one is not None]
         return self.undated_ms > max([self.deleted_ms, *known])
 
     @property
     def was_deleted(self) -> bool:
         """Whether the last known event before that time is a deletion."""
         last = self.replaced
-        earliest = 1 if last is None else max(last.written, last.until - _SAME_CHANGE_MS)
+        earliest = 1 if last is None else max(last.arrived_ms, last.until - _SAME_CHANGE_MS)
         return self.deleted_ms >= earliest
 
     def shown(self) -> list[PastVersion]:
@@ -137,7 +137,7 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
     """Return a version with the stamp and base by which readers ranked it at a time."""
     version = one.version
     if version.updated > when_ms:  # it holds the state of an earlier version
-        version = replace(version, stamp=make_stamp(one.written), base=b"")
+        version = replace(version, stamp=make_stamp(one.arrived_ms), base=b"")
     # The version was visible, so it must not rank as a new empty file, which loses to content.
     return (
         replace(version, base=EMPTY_CONTENT_HASH)
@@ -147,4 +147,4 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
 
 
 def _version_sort_key(one: PastVersion) -> tuple[int, int]:
-    return one.written, one.until
+    return one.arrived_ms, one.until

@@ -46,7 +46,7 @@ def past(node: Repository, path: str = "/f") -> dict[bytes, str]:
 
 def listed(node: Repository, path: str = "/f") -> list:
     with node.view() as view:
-        return sorted(past_versions(view, path), key=lambda one: one.written)
+        return sorted(past_versions(view, path), key=lambda one: one.arrived_ms)
 
 
 def save(
@@ -66,7 +66,7 @@ def test_each_save_retains_the_previous_version_with_its_time_and_author(node, c
     found = listed(node)
     facts = attrgetter("id", "stamp", "node", "author", "content", "mtime", "mode")
     for one, was in zip(found, (first, second), strict=True):
-        assert (facts(one.version), one.written, one.end) == (facts(was), was.updated, "replaced")
+        assert (facts(one.version), one.arrived_ms, one.end) == (facts(was), was.updated, "replaced")
     assert found[0].until == pytest.approx(second.updated, abs=10)
     with node.view() as view:
         assert find_past_version(view, "/f", first.id) == found[0].version

@@ -80,7 +80,7 @@ def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
         put(node, "/f", b"third")
         later(clock)
     with node.view() as view:
-        written = [one.written for one in past_versions(view, parse("/f"))]
+        written = [one.arrived_ms for one in past_versions(view, parse("/f"))]
     assert len(written) == 2
     assert abs(written[0] - written[1]) >= HOUR_MS
     go_back(node, deleted)

@@ -152,8 +152,8 @@ class Past:
         latest: dict[tuple[str, int], PastVersion] = {}
         for path, one in before:
             if one.end != "given up":
-                place = path, one.written // TEN_MINUTES_MS
-                latest[place] = max(latest.get(place, one), one, key=lambda one: one.written)
+                place = path, one.arrived_ms // TEN_MINUTES_MS
+                latest[place] = max(latest.get(place, one), one, key=lambda one: one.arrived_ms)
         return [
             f"past thinned too much: {one.version.id} of {path}"
             for (path, _), one in latest.items()

@@ -58,7 +58,7 @@ def _check_saved_over(run: "Small", node: Node) -> None:
         age = run.thinned_at - until
         length = next((length for upto, length in _ONE_OF_EACH if age < upto), _DAY_MS)
         is_surplus = age >= _HOUR_MS and any(
-            version.updated <= one.written < (version.updated // length + 1) * length
+            version.updated <= one.arrived_ms < (version.updated // length + 1) * length
             for one in kept
         )
         require(
