@@ -220,7 +220,7 @@ class Lagging(Model):
 
     def sync(self, who):
         outcome = who.sync()
-        self.note(who, f"sync {outcome}")
+        self.on_committed(who, f"sync {outcome}")
         assert not forged(outcome)
 
     def settle(self):

@@ -73,8 +73,8 @@ class WaitingWriter:
         if len(self.exclusions) > _MAX_EXCLUSION_GROUPS:
             self.exclusions = {voters.unknown_path_exclusions}
 
-    def note(self, seq: int) -> None:
-        """See `ChangeObserver.note`."""
+    def on_committed(self, seq: int) -> None:
+        """See `ChangeObserver.on_committed`."""
         self.seq = max(self.seq, seq)
 
 
