@@ -150,7 +150,7 @@ def test_random_changes_by_two_users_lose_and_resurrect_nothing(
             for _ in range(20):
                 model.step()
             model.settle()
-            model.check()
+            model.check_edits()
     except AssertionError:
         print("\n".join(model.log))  # noqa: T201  # the steps that led to the failure
         raise

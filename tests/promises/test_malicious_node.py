@@ -247,7 +247,7 @@ def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, ba
             for _ in range(25):
                 model.step()
             model.settle()
-            model.check()
+            model.check_edits()
             model.random.choice(clocks).ms -= YEAR_MS
             new = diary.home(nodes[1])
             assert not new.sync().problems

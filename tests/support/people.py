@@ -170,7 +170,7 @@ class Model:
                 return
         raise AssertionError(f"it never settles: {outcomes}")
 
-    def check(self) -> None:
+    def check_edits(self) -> None:
         """Everybody has the same, and nothing is lost or back."""
         first, *others = [tree(who.path) for who in self.people]
         for other in others:

@@ -60,8 +60,8 @@ class WaitingWriter:
         self.released: asyncio.Future[None] | None = None
         self._writers = writers
 
-    def check(self, draft: Draft) -> None:
-        """See `ChangeObserver.check`; after a QuorumError the operation changes nothing."""
+    def check_edits(self, draft: Draft) -> None:
+        """See `ChangeObserver.check_edits`; after a QuorumError the operation changes nothing."""
         voters = self._writers.voters
         keys = list(draft.edited)
         if self._level_at is not None:

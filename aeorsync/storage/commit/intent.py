@@ -29,7 +29,7 @@ def allow_all(_: TreePath) -> None:
 class ChangeObserver(Protocol):
     """Observes the changes of one request. Called by the writer thread."""
 
-    def check(self, draft: Draft) -> None:
+    def check_edits(self, draft: Draft) -> None:
         """Inspect the edits that an operation has just written to a draft.
 
         Raising an error rejects the operation. The draft may be discarded and the operation run
@@ -94,7 +94,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
                     error.path = path
                     raise error
         if self.observer is not None:
-            self.observer.check(draft)
+            self.observer.check_edits(draft)
 
 
 NODE_INTENT: Final = Intent()
