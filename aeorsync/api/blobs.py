@@ -292,7 +292,11 @@ async def download_by_hash(call: Call) -> Response:
 def _may_exist_in_cluster(node: Node, name: bytes) -> bool:
     repository = node.repository
     is_elsewhere = repository.placement.is_limited
-    return is_elsewhere or repository.lost_chunks.is_lost(name) or not repository.missing_chunks([name])
+    return (
+        is_elsewhere
+        or repository.lost_chunks.is_lost(name)
+        or not repository.missing_chunks([name])
+    )
 
 
 # Parts and recipes

@@ -98,7 +98,9 @@ def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Co
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH_SIZE)):
         if node.repository.touch_file_chunks(batch)[0]:
-            yield from (content for content in batch if node.repository.chunks_to_fetch([content])[0])
+            yield from (
+                content for content in batch if node.repository.chunks_to_fetch([content])[0]
+            )
 
 
 def missing_chunks(node: Node, content: Content) -> list[bytes]:

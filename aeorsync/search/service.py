@@ -216,7 +216,9 @@ class SearchService:
             self._stepped.notify_all()
         if has_more:
             changes = self._repository.head.seq - before
-            is_busy = self._repository.queued_operations or changes > _LIGHT_LOAD_CHANGES_PER_S * took
+            is_busy = (
+                self._repository.queued_operations or changes > _LIGHT_LOAD_CHANGES_PER_S * took
+            )
             await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY_PAUSE_FACTOR) if is_busy else 0)
         return has_more
 

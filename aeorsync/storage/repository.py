@@ -225,7 +225,9 @@ class Repository(PlainRepository):
         """Like `find_missing_chunks`, but also protect the stored chunks for a day."""
         return find_missing_chunks(self._store.touch, self._reader, contents)
 
-    def merge_peer_entries(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[MergeCounts]":
+    def merge_peer_entries(
+        self, items: Sequence[tuple[bytes, Entry]], via: int
+    ) -> "Future[MergeCounts]":
         """Merge a peer's entries into the local trees, in one commit.
 
         The caller has validated the entries and stored their chunks, except where a folder limits

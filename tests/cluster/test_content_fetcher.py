@@ -204,4 +204,7 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
     lose(ours.store, [lost])
     async with borrowing(ours, [Lender(lost, other)]) as borrower:
         assert await borrower.fetch_chunks([lost, other])
-    assert (ours.missing_chunks([lost, other]), ours.plain_chunk(other)) == ({other}, BODIES[other])
+    assert (ours.missing_chunks([lost, other]), ours.plain_chunk(other)) == (
+        {other},
+        BODIES[other],
+    )

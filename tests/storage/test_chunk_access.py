@@ -58,9 +58,9 @@ def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: Fak
     put(node, "/open/a", b"a")
     put(node, "/hidden/b", b"b")
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-        assert ReadableChunks(node, ACCESS, clock).filter_readable([chunk_id(b"a"), chunk_id(b"b")]) == {
-            chunk_id(b"a")
-        }
+        assert ReadableChunks(node, ACCESS, clock).filter_readable(
+            [chunk_id(b"a"), chunk_id(b"b")]
+        ) == {chunk_id(b"a")}
     assert [call.args[1] for call in walk.call_args_list] == ["/open", "/single"]
 
 

@@ -50,7 +50,10 @@ def test_open_view_still_sees_dropped_tombstones(tmp_path: Path) -> None:
         with node.view() as view:
             graves = list(view.tombstones())
             assert (
-                node.remove_tombstones([(key, decode_entry(data)) for key, data in graves]).result(30) == 300
+                node.remove_tombstones([(key, decode_entry(data)) for key, data in graves]).result(
+                    30
+                )
+                == 300
             )
             for number in range(3):
                 put(node, f"/new{number}", b"1")

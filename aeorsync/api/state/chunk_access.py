@@ -86,7 +86,11 @@ class ChunkAccess:
         recorded = set(ids)
         if access.is_unrestricted:
             recorded &= await self.system_only_chunks()
-        return await blocking.run(self._uploaded.record_upload, owner, recorded) if recorded else recorded
+        return (
+            await blocking.run(self._uploaded.record_upload, owner, recorded)
+            if recorded
+            else recorded
+        )
 
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""

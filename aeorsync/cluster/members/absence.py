@@ -357,7 +357,9 @@ class Absence:
     def _apply_findings(self, found: MissedDeletions, system: Entries, files: Entries) -> None:
         """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
         for at in range(0, len(found.obsolete_tombstones), _BATCH):
-            self._repository.remove_tombstones(found.obsolete_tombstones[at : at + _BATCH]).result()
+            self._repository.remove_tombstones(
+                found.obsolete_tombstones[at : at + _BATCH]
+            ).result()
         self._delete(system)
         if files:
             _DELETIONS.write(self._repository, found.deletions)

@@ -278,7 +278,9 @@ async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     if not news:
         return MergeCounts(changed=0, conflicts=0)
     items = [(item.key, item.entry) for item in news]
-    applied = await blocking.await_result(context.repository.merge_peer_entries(items, context.link.peer_id))
+    applied = await blocking.await_result(
+        context.repository.merge_peer_entries(items, context.link.peer_id)
+    )
     # The same commit may have brought a policy by which files that were left out belong here.
     placement = context.repository.placement
     left_out = [item.key for item in news if item.elsewhere]

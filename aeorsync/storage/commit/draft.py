@@ -1,8 +1,8 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
-The writer thread calls `begin_operation` and runs an operation on the draft. It then calls `keep_operation`
-if the operation succeeded, or `undo_operation` if it failed. Each operation sees the edits of the
-earlier successful operations. A draft never writes to the store.
+The writer thread calls `begin_operation` and runs an operation on the draft. It then calls
+`keep_operation` if the operation succeeded, or `undo_operation` if it failed. Each operation sees
+the edits of the earlier successful operations. A draft never writes to the store.
 """
 
 from bisect import bisect_left, insort
@@ -130,7 +130,9 @@ class Draft:
         self._sorted: list[bytes] = []  # keys edited so far, also by undone operations
         self._unsorted: list[bytes] = []  # keys edited since the list was last sorted
         self._merged: set[bytes] = set()
-        self.peer_merged_keys: set[bytes] = set()  # keys that the current operation merged from a peer
+        self.peer_merged_keys: set[bytes] = (
+            set()
+        )  # keys that the current operation merged from a peer
         self.author = dots.NO_AUTHOR  # author of the current operation, see `core.dots`
         self.operations = 0  # number of operations kept
         # The commit that `build_commit` returned; None before that, and when nothing changed.

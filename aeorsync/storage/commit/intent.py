@@ -76,7 +76,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     # Returns whether `write_check` currently treats all files alike, so that one check suffices.
     is_check_uniform: Callable[[], bool] | None = None
 
-    def check(self, draft: Draft) -> None:
+    def check_edits(self, draft: Draft) -> None:
         """Reject the edits that an operation has just written if they are not permitted.
 
         System records, including forks, do not count as files. The current permissions apply, not

@@ -258,7 +258,7 @@ class Writer:
             draft = self._new_draft(view)
             draft.begin_operation(by.author)
             run(draft)
-            by.check(draft)
+            by.check_edits(draft)
 
     def catch_up(self) -> None:
         """Load the commits of other processes and wait until all listeners have received them.
@@ -441,7 +441,7 @@ class Writer:
             if by.stored_response is not None:
                 by.stored_response.reject_duplicate(before)
             value = operation.run(draft)
-            by.check(draft)
+            by.check_edits(draft)
             self.sweep_guard.check(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.retain_bases(draft)

@@ -71,7 +71,8 @@ def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tup
     now_ms = repository.proven_time.now_ms()
     for path_key, versions in replaced_by_path(view):
         spans = [
-            Span(one.past.arrived_ms, one.past.until, one.past.end == "deleted") for one in versions
+            Span(one.past.arrived_ms, one.past.until, one.past.end == "deleted")
+            for one in versions
         ]
         keep_ms = 1000 * repository.version_retention_s(from_key(path_key))
         gone = removable_versions(set(spans), now_ms, keep_ms)

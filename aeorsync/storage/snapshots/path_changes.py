@@ -128,7 +128,9 @@ class PastReader:
             since = max(since, one.until)
             arrival = self._arrivals.find(key, one.version.dot) if has_arrivals else None
             versions.append(one if arrival is None else replace(one, arrival=arrival))
-            is_late = may_stop and name >= self._first_late_name and one.arrived_ms >= self._before_ms
+            is_late = (
+                may_stop and name >= self._first_late_name and one.arrived_ms >= self._before_ms
+            )
             if is_late and one.version.kind != Kind.DIRECTORY:
                 return versions, len(rows) - count
         return versions, 0

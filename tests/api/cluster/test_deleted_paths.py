@@ -42,7 +42,9 @@ def test_only_deleted_paths_are_listed_with_their_hashes(call: Browser, deleted)
 
 
 def test_a_version_without_its_bytes_is_not_restorable(call: Browser, deleted) -> None:
-    with patch.object(call.here.node.repository, "touch_file_chunks", return_value=({b"lost": 4}, False)):
+    with patch.object(
+        call.here.node.repository, "touch_file_chunks", return_value=({b"lost": 4}, False)
+    ):
         assert not restorable(call, deleted)
 
 

@@ -213,7 +213,9 @@ def test_edit_transfers_about_as_many_bytes_as_it_changed(
     assert cycle(ours, peer).bytes < most
     assert (get(ours, "/f"), content_of(ours, "/f").depth) == (new, old is LONG)
     wants = [parse_wants(one.body) for one in peer.asked("/sync/chunks")]
-    assert not ours.missing_chunks([base for one in wants for bases in one.values() for base in bases])
+    assert not ours.missing_chunks(
+        [base for one in wants for bases in one.values() for base in bases]
+    )
 
 
 def test_peer_without_delta_support_is_sent_no_delta_bases(

@@ -66,7 +66,11 @@ def test_each_save_retains_the_previous_version_with_its_time_and_author(node, c
     found = listed(node)
     facts = attrgetter("id", "stamp", "node", "author", "content", "mtime", "mode")
     for one, was in zip(found, (first, second), strict=True):
-        assert (facts(one.version), one.arrived_ms, one.end) == (facts(was), was.updated, "replaced")
+        assert (facts(one.version), one.arrived_ms, one.end) == (
+            facts(was),
+            was.updated,
+            "replaced",
+        )
     assert found[0].until == pytest.approx(second.updated, abs=10)
     with node.view() as view:
         assert find_past_version(view, "/f", first.id) == found[0].version

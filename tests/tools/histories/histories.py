@@ -139,7 +139,9 @@ class Past:
         kept = {
             place
             for place, one in _kept(host)
-            if any(not other.repository.chunks_to_fetch([one.version.content])[0] for other in hosts)
+            if any(
+                not other.repository.chunks_to_fetch([one.version.content])[0] for other in hosts
+            )
         }
         gone = self.had - _shown(host) - kept
         return [f"past lost: {content[:8]} of {path}" for content, path in sorted(gone)]

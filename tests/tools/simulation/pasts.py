@@ -28,7 +28,9 @@ async def _snapshot(run: Small, at: int) -> None:
     """Somebody keeps the present state."""
     node = run.node(at)
     name = f"s{len(run.snapshots)}"
-    node.repository.remove_tombstones([]).result(timeout=0)  # what waits to be committed comes before it
+    node.repository.remove_tombstones([]).result(
+        timeout=0
+    )  # what waits to be committed comes before it
     before = node.disk.head()
     with node.repository.view() as view:
         there = live(view.walk(system=True))

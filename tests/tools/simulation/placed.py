@@ -368,7 +368,9 @@ class Placed(Small):
             found.add(chunk_id(part), len(part))
         depth, refs = found.finish()
         require(depth, "it has no manifest")
-        node.repository.receive_chunks([StoredChunk(x, PLAIN, len(y), y) for x, y in pieces.items()])
+        node.repository.receive_chunks(
+            [StoredChunk(x, PLAIN, len(y), y) for x, y in pieces.items()]
+        )
         return Content(content_hash(data), len(data), depth, refs)
 
     def read(self, node: Node, content: Content) -> bytes | None:
