@@ -1,7 +1,7 @@
 """The server's two history lists are merged into one list without duplicates."""
 
+from aeorsync.client.history import merge_versions
 from aeorsync.client.model import HistoryRow, Kept, Version
-from aeorsync.client.past import merge_versions
 
 
 def row(snapshot: str, change: str, version: str | None = None, at: int = 0) -> HistoryRow:

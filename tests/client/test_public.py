@@ -59,7 +59,7 @@ RELEASED = {
         Snippet Trashed Unanswered Undeleted Version Written to_json
     """,
     "aeorsync.client.nodes": "Json NodeCalls",
-    "aeorsync.client.past": "versions_of",
+    "aeorsync.client.history": "versions_of",
     "aeorsync.client.private.folder": "AsyncPrivateFolder",
     "aeorsync.client.private.notes": "DeletionNotes Noting",
     "aeorsync.client.private.past": "FORGED PAUSE_MS PrivatePast",

@@ -213,8 +213,8 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
     """Yield the lines that describe each version, with its id and snapshot."""
     import msgspec  # noqa: PLC0415  # loaded by now
 
+    from aeorsync.client.history import merge_versions  # noqa: PLC0415
     from aeorsync.client.model import History  # noqa: PLC0415
-    from aeorsync.client.past import merge_versions  # noqa: PLC0415
 
     found = msgspec.convert(reply, History)
     versions = merge_versions(found.history, found.kept)

@@ -7,8 +7,8 @@ import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
 from aeorsync.client.calls.moments import DryRunOptions, Moment, PointInTimeCalls
+from aeorsync.client.history import merge_versions
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
-from aeorsync.client.past import merge_versions
 from aeorsync.errors import BadRequestError
 
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.moments import DryRunOptions, Moment, to_epoch_ms
+from aeorsync.client.history import merge_versions
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
@@ -27,7 +28,6 @@ from aeorsync.client.model import (
     Undeleted,
     Version,
 )
-from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import PIECES_PER_FETCH
 from aeorsync.client.private.store import (
