@@ -26,7 +26,7 @@ from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Trashed, Undeleted
-from aeorsync.client.undeleting import deleted_together
+from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import ConflictError, NotFoundError

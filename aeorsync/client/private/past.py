@@ -45,7 +45,7 @@ from aeorsync.client.private.writing import (
     PrivateWriteCalls,
     deepest_first,
 )
-from aeorsync.client.undeleting import deleted_together
+from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core.deletion_series import MAX_GAP_MS  # noqa: F401  # released under this path
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
