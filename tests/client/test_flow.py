@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 
 import pytest
 
-from aeorsync.client.flow import BatchedIterator
+from aeorsync.client.batched_iterator import BatchedIterator
 from tests.support.loops import run, until
 
 

@@ -47,7 +47,7 @@ RELEASED = {
         LocalFile OnConflict PIECE Progress SMALL Source WriteCalls WriteOptions
     """,
     "aeorsync.client.conflicts": "ConflictCalls Conflicts",
-    "aeorsync.client.flow": "Flow T",
+    "aeorsync.client.batched_iterator": "Flow T",
     "aeorsync.client.folder_client": "FolderClient",
     "aeorsync.client.getting": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.keeping": "FolderClient",

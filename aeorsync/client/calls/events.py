@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import Backoff, BaseCalls, Query, format_query
-from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Event
 from aeorsync.errors import (
     DECODE_ERRORS,

@@ -6,10 +6,10 @@ from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
 
+from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
-from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Change, Entry, Event, Page
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.remote.messages import Request

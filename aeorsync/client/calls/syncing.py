@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import (
     LONG_TIMEOUT_S,
     BaseCalls,
@@ -32,7 +33,6 @@ from aeorsync.client.calls.chunk_frames import (
     stream_body,
 )
 from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
-from aeorsync.client.flow import BatchedIterator
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
 from aeorsync.moved import add_released_names

@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
+from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import (
     LONG_TIMEOUT_S,
     BaseCalls,
@@ -18,7 +19,6 @@ from aeorsync.client.call import (
     Query,
     url_path,
 )
-from aeorsync.client.flow import BatchedIterator
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
