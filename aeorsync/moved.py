@@ -13,7 +13,7 @@ from typing import Any, Final
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
     "aeorsync.client.conflicts": "aeorsync.client.calls.conflicts",
-    "aeorsync.client.getting": "aeorsync.client.calls.downloading",
+    "aeorsync.client.getting": "aeorsync.client.calls.downloads",
     "aeorsync.client.keeping": "aeorsync.client.folder_client",
     "aeorsync.client.keyring": "aeorsync.client.calls.keys",
     "aeorsync.client.listening": "aeorsync.client.calls.events",

@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from aeorsync.client.calls.conflicts import ConflictCalls
-from aeorsync.client.calls.downloading import DownloadCalls
+from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.keys import KeyCalls
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.searching import SearchCalls

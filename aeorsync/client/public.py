@@ -3,7 +3,7 @@
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.blocking import Client, PrivateFolder, Reader
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.downloading import Progress
+from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.calls.moments import Moment
 from aeorsync.client.calls.queries import Between
 from aeorsync.client.calls.reading import Download

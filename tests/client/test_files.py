@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.client import AsyncClient, Client
 from aeorsync.client.calls import writing
-from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
+from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.errors import (
     BadRequestError,
     BusyError,

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cli.files.get import ReadSource, _Downloader
 from aeorsync.cli.files.transfer_report import TransferReport, progress_bar
-from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
+from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError

@@ -28,7 +28,7 @@ RELEASED = {
         Along END HEADER MAX_SENT batches each flowing frames lumps
     """,
     "aeorsync.client.calls.conflicts": "ConflictCalls Conflicts",
-    "aeorsync.client.calls.downloading": "GetCalls Partial Progress TEMP_PREFIX",
+    "aeorsync.client.calls.downloads": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.calls.events": "CONNECTED DISCONNECTED EventCalls SILENCE_S",
     "aeorsync.client.calls.keys": "KeyCalls",
     "aeorsync.client.calls.moments": "Moment MomentCalls version_of",

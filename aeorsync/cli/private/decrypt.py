@@ -18,7 +18,7 @@ from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.client.calls.downloading import PartialDownload
+from aeorsync.client.calls.downloads import PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import PieceSplitter

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
-from aeorsync.client.calls.downloading import Progress
+from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import encrypt_and_upload

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
-from aeorsync.client.calls.downloading import Progress
+from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.client.calls.downloading import DownloadCalls
+from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import uncompressed_bytes
 from aeorsync.client.private.roots import store_path as store_path  # noqa: PLC0414
