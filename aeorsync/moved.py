@@ -22,7 +22,7 @@ _MOVED: Final = {
     "aeorsync.client.reading": "aeorsync.client.calls.reading",
     "aeorsync.client.syncing": "aeorsync.client.calls.syncing",
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
-    "aeorsync.client.uploading": "aeorsync.client.calls.uploading",
+    "aeorsync.client.uploading": "aeorsync.client.calls.uploads",
     "aeorsync.client.versions": "aeorsync.client.calls.snapshots",
     "aeorsync.client.writing": "aeorsync.client.calls.writing",
     "aeorsync.core.chunking": "aeorsync.core.chunks.chunking",

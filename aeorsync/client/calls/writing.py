@@ -27,7 +27,7 @@ from aeorsync.client.call import (
 )
 from aeorsync.client.calls.sources import LocalFile, Source, open_source
 from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.client.calls.uploading import ChunkBatcher, ChunkUploader, pack_all
+from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader, pack_all
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import missing_read_bits

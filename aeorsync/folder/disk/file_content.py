@@ -15,7 +15,7 @@ from typing import Final, Self, TypeAlias
 
 import msgspec
 
-from aeorsync.client.calls.uploading import compress_chunk
+from aeorsync.client.calls.uploads import compress_chunk
 from aeorsync.core.chunks.chunking import MIN_CHUNK, PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Kind

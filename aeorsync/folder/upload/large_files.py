@@ -27,7 +27,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.calls.uploading import compress_chunk
+from aeorsync.client.calls.uploads import compress_chunk
 from aeorsync.errors import (
     AeorError,
     BadRequestError,

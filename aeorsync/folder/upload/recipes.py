@@ -8,7 +8,7 @@ recipes are much smaller than the chunks.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from aeorsync.client.calls.uploading import uncompressed_bytes
+from aeorsync.client.calls.uploads import uncompressed_bytes
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
