@@ -19,7 +19,7 @@ _MOVED: Final = {
     "aeorsync.client.listening": "aeorsync.client.calls.events",
     "aeorsync.client.nodes": "aeorsync.client.calls.server",
     "aeorsync.client.private.notes": "aeorsync.client.private.deletion_records",
-    "aeorsync.client.reading": "aeorsync.client.calls.reading",
+    "aeorsync.client.reading": "aeorsync.client.calls.reads",
     "aeorsync.client.syncing": "aeorsync.client.calls.syncing",
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
     "aeorsync.client.uploading": "aeorsync.client.calls.uploads",

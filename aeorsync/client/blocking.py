@@ -25,7 +25,7 @@ from weakref import WeakSet
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import RETRY_TIMEOUT_S
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
 from aeorsync.wire.limits import MIB

@@ -6,7 +6,7 @@ from aeorsync.client.call import Consistency
 from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.calls.moments import Moment
 from aeorsync.client.calls.queries import Between
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.client.calls.sources import Source
 from aeorsync.client.calls.trees import Sort
 from aeorsync.client.calls.writing import OnConflict

@@ -33,7 +33,7 @@ RELEASED = {
     "aeorsync.client.calls.keys": "KeyCalls",
     "aeorsync.client.calls.moments": "Moment MomentCalls version_of",
     "aeorsync.client.calls.queries": "Between Kind QueryCalls",
-    "aeorsync.client.calls.reading": "Download ReadCalls entry_of missing",
+    "aeorsync.client.calls.reads": "Download ReadCalls entry_of missing",
     "aeorsync.client.calls.searching": "SearchCalls",
     "aeorsync.client.calls.server": "Json NodeCalls",
     "aeorsync.client.calls.snapshots": "VersionCalls",

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.client import Client
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.errors import NotFoundError, PreconditionError, UnavailableError
 
 

@@ -57,7 +57,7 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     """Return the first names in a folder that begin with ``start``, folders before files."""
     # Imported here because they load HTTP; the whole client would take a third longer.
     from aeorsync.client.call import connect  # noqa: PLC0415
-    from aeorsync.client.calls.reading import ReadCalls  # noqa: PLC0415
+    from aeorsync.client.calls.reads import ReadCalls  # noqa: PLC0415
     from aeorsync.client.calls.trees import TreeCalls  # noqa: PLC0415
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 

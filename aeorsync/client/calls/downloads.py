@@ -19,7 +19,7 @@ from typing import Final, NoReturn, Self
 
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.moments import Moment, PointInTimeCalls
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash, hasher
 from aeorsync.core.modes import restrict_mode

@@ -4,7 +4,7 @@ from datetime import datetime
 from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, url_path
-from aeorsync.client.calls.reading import ReadCalls
+from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.model import Entry, Restored, Version
 from aeorsync.errors import (
     BadRequestError,

@@ -4,7 +4,7 @@ from typing import Final
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
 from aeorsync.client.calls.moments import Moment, to_epoch_ms
-from aeorsync.client.calls.reading import ReadCalls
+from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire.timeline import Timeline
 

@@ -19,7 +19,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from typing import Final, NamedTuple
 
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import hasher

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import RETRY_TIMEOUT_S, Consistency, Query
-from aeorsync.client.calls.reading import Download
+from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.store import (

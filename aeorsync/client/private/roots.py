@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from aeorsync.client.call import url_path
 from aeorsync.client.calls.queries import QueryCalls
-from aeorsync.client.calls.reading import ReadCalls
+from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private import layout
