@@ -24,7 +24,7 @@ _MOVED: Final = {
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
     "aeorsync.client.uploading": "aeorsync.client.calls.uploads",
     "aeorsync.client.versions": "aeorsync.client.calls.snapshots",
-    "aeorsync.client.writing": "aeorsync.client.calls.writing",
+    "aeorsync.client.writing": "aeorsync.client.calls.writes",
     "aeorsync.core.chunking": "aeorsync.core.chunks.chunking",
     "aeorsync.wire.cluster_port": "aeorsync.adapters.dnsplane.messages",
     "aeorsync.wire.encoding": "aeorsync.wire.compression",

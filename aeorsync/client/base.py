@@ -11,7 +11,7 @@ from aeorsync.client.calls.server import NodeCalls
 from aeorsync.client.calls.snapshots import VersionCalls
 from aeorsync.client.calls.timelines import TimelineCalls
 from aeorsync.client.calls.trees import TreeCalls
-from aeorsync.client.calls.writing import WriteCalls
+from aeorsync.client.calls.writes import WriteCalls
 
 
 class BaseClient(

@@ -9,7 +9,7 @@ from aeorsync.client.calls.queries import Between
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.calls.sources import Source
 from aeorsync.client.calls.trees import Sort
-from aeorsync.client.calls.writing import OnConflict
+from aeorsync.client.calls.writes import OnConflict
 from aeorsync.client.model import (
     Ancestor,
     Author,

@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.client import AsyncClient, Client
-from aeorsync.client.calls import writing
+from aeorsync.client.calls import writes
 from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.errors import (
     BadRequestError,
@@ -166,14 +166,14 @@ def test_a_file_that_changes_while_it_is_read_is_not_stored(
     client: Client, folder: str, tmp_path: Path, size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = write(tmp_path / "a", b"x" * size)
-    check = writing.LocalFile.check
+    check = writes.LocalFile.check
 
-    def disturbed(self: writing.LocalFile) -> None:
+    def disturbed(self: writes.LocalFile) -> None:
         with file.open("ab") as more:
             more.write(b"more")
         check(self)
 
-    monkeypatch.setattr(writing.LocalFile, "check", disturbed)
+    monkeypatch.setattr(writes.LocalFile, "check", disturbed)
     with pytest.raises(StaleError, match="changed while it was read"):
         client.put(f"{folder}/a", file)
     assert not client.exists(f"{folder}/a")

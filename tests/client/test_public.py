@@ -43,7 +43,7 @@ RELEASED = {
     "aeorsync.client.calls.uploads": """
         AHEAD BATCH ChunkTarget Cutter Upload pack plain_of squeezed
     """,
-    "aeorsync.client.calls.writing": """
+    "aeorsync.client.calls.writes": """
         LocalFile OnConflict PIECE Progress SMALL Source WriteCalls WriteOptions
     """,
     "aeorsync.client.conflicts": "ConflictCalls Conflicts",

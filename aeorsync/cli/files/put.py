@@ -30,7 +30,7 @@ from aeorsync.cli.private.local import private_folder_of, private_folder_test, r
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client.base import BaseClient
-from aeorsync.client.calls.writing import WriteOptions
+from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import TreePath, join, parse

@@ -5,7 +5,7 @@ from operator import attrgetter
 from pathlib import Path
 
 from aeorsync.cli.private.local import private_folder_test
-from aeorsync.client.calls.writing import WriteOptions
+from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.model.local import Fingerprint, join

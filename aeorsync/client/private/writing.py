@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
 from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader
-from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
+from aeorsync.client.calls.writes import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReadCalls, require_etag_match
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
