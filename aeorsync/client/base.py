@@ -6,7 +6,7 @@ from aeorsync.client.calls.conflicts import ConflictCalls
 from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.keys import KeyCalls
 from aeorsync.client.calls.queries import QueryCalls
-from aeorsync.client.calls.searching import SearchCalls
+from aeorsync.client.calls.search import SearchCalls
 from aeorsync.client.calls.server import NodeCalls
 from aeorsync.client.calls.snapshots import VersionCalls
 from aeorsync.client.calls.timelines import TimelineCalls

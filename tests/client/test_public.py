@@ -34,7 +34,7 @@ RELEASED = {
     "aeorsync.client.calls.moments": "Moment MomentCalls version_of",
     "aeorsync.client.calls.queries": "Between Kind QueryCalls",
     "aeorsync.client.calls.reads": "Download ReadCalls entry_of missing",
-    "aeorsync.client.calls.searching": "SearchCalls",
+    "aeorsync.client.calls.search": "SearchCalls",
     "aeorsync.client.calls.server": "Json NodeCalls",
     "aeorsync.client.calls.snapshots": "VersionCalls",
     "aeorsync.client.calls.sources": "LocalFile Source opened",
