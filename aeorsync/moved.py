@@ -20,7 +20,7 @@ _MOVED: Final = {
     "aeorsync.client.nodes": "aeorsync.client.calls.server",
     "aeorsync.client.private.notes": "aeorsync.client.private.deletion_records",
     "aeorsync.client.reading": "aeorsync.client.calls.reads",
-    "aeorsync.client.syncing": "aeorsync.client.calls.syncing",
+    "aeorsync.client.syncing": "aeorsync.client.calls.sync",
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
     "aeorsync.client.uploading": "aeorsync.client.calls.uploads",
     "aeorsync.client.versions": "aeorsync.client.calls.snapshots",

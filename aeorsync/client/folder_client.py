@@ -6,7 +6,7 @@ from typing import Any
 
 from aeorsync.client.call import RETRY_TIMEOUT_S, Call, connect, consistency_headers, url_path
 from aeorsync.client.calls.events import EventCalls
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 
 
 class FolderClient(SyncCalls):

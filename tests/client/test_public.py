@@ -38,7 +38,7 @@ RELEASED = {
     "aeorsync.client.calls.server": "Json NodeCalls",
     "aeorsync.client.calls.snapshots": "VersionCalls",
     "aeorsync.client.calls.sources": "LocalFile Source opened",
-    "aeorsync.client.calls.syncing": "MAX_ASKED MAX_CHECKED PACKED_FROM SyncCalls",
+    "aeorsync.client.calls.sync": "MAX_ASKED MAX_CHECKED PACKED_FROM SyncCalls",
     "aeorsync.client.calls.trees": "Entries MAX_COUNTED MAX_ROWS Sort TreeCalls",
     "aeorsync.client.calls.uploads": """
         AHEAD BATCH ChunkTarget Cutter Upload pack plain_of squeezed

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from aeorsync import AsyncClient
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.recent import DAY_MS

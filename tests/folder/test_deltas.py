@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk

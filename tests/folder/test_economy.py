@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder import transfers
 from aeorsync.folder.context import PassContext

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 import pytest
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import InvalidFieldError
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger

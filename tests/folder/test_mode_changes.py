@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.wire.blobs import ConfigReply
 from tests.folder.stories import PULL, Make, Person, contend, share, sync
 from tests.support.nodes import NodeProcess

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.folder.ledger.ledger import Ledger

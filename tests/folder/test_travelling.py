@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync import AsyncClient
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.disk.directory import Directory, StagedFile
 from aeorsync.folder.model.events import (

@@ -25,13 +25,13 @@ _READ_SIZE: Final = MIB
 
 
 class ChunkTarget(Protocol):
-    """Receives chunks, like `syncing.SyncCalls`."""
+    """Receives chunks, like `sync.SyncCalls`."""
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
         """Return the IDs of the chunks that must be uploaded."""
 
     async def send_chunks(self, chunks: Sequence[Chunk], *, coming: int = 0) -> None:
-        """Store chunks; see `syncing.SyncCalls`."""
+        """Store chunks; see `sync.SyncCalls`."""
 
 
 class ChunkBatcher:

@@ -26,7 +26,7 @@ from aeorsync.client.call import (
     url_path,
 )
 from aeorsync.client.calls.sources import LocalFile, Source, open_source
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader, pack_all
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash

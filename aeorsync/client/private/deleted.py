@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.core.private import seals

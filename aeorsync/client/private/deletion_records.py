@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout, seals

@@ -18,7 +18,7 @@ from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFo
 from aeorsync.moved import add_released_names
 
 if TYPE_CHECKING:
-    from aeorsync.client.calls.syncing import SyncCalls
+    from aeorsync.client.calls.sync import SyncCalls
 
 _INACCESSIBLE: Final = (NotFoundError, DeniedError, BadRequestError)
 

@@ -33,7 +33,7 @@ from msgspec.structs import replace
 from aeorsync.client.call import Consistency, url_path
 from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.client.calls.events import EventCalls
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateTrashLookup
 from aeorsync.client.private.deletion_records import DeletionRecords

@@ -13,7 +13,7 @@ import msgspec
 
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.downloads import DownloadCalls
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.calls.uploads import uncompressed_bytes
 from aeorsync.client.private.roots import store_path as store_path  # noqa: PLC0414
 from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids

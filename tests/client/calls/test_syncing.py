@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.client import Client
-from aeorsync.client.calls.syncing import MIN_PACKED_CHUNKS
+from aeorsync.client.calls.sync import MIN_PACKED_CHUNKS
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.connection import Connection

@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, synced_states_after_commit
