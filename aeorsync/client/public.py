@@ -4,7 +4,7 @@ from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.blocking import Client, PrivateFolder, Reader
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.downloads import Progress
-from aeorsync.client.calls.moments import Moment
+from aeorsync.client.calls.point_in_time import Moment
 from aeorsync.client.calls.queries import Between
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.calls.sources import Source

@@ -31,7 +31,7 @@ RELEASED = {
     "aeorsync.client.calls.downloads": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.calls.events": "CONNECTED DISCONNECTED EventCalls SILENCE_S",
     "aeorsync.client.calls.keys": "KeyCalls",
-    "aeorsync.client.calls.moments": "Moment MomentCalls version_of",
+    "aeorsync.client.calls.point_in_time": "Moment MomentCalls version_of",
     "aeorsync.client.calls.queries": "Between Kind QueryCalls",
     "aeorsync.client.calls.reads": "Download ReadCalls entry_of missing",
     "aeorsync.client.calls.search": "SearchCalls",

@@ -97,7 +97,7 @@ async def _select_versions(
     client: "BaseClient", path: str, ids: list[str], moments: list[int]
 ) -> "list[Version | None]":
     """Return the older and the newer version to compare; None stands for a deletion."""
-    from aeorsync.client.calls.moments import version_from_entry  # noqa: PLC0415  # loaded by now
+    from aeorsync.client.calls.point_in_time import version_from_entry  # noqa: PLC0415  # loaded by now
 
     chosen = [await client.version_at(path, moment) for moment in moments]
     if not moments or ids:

@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Final, NoReturn, Self
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, PointInTimeCalls
+from aeorsync.client.calls.point_in_time import Moment, PointInTimeCalls
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash, hasher

@@ -6,7 +6,7 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
-from aeorsync.client.calls.moments import DryRunOptions, Moment, PointInTimeCalls
+from aeorsync.client.calls.point_in_time import DryRunOptions, Moment, PointInTimeCalls
 from aeorsync.client.history import merge_versions
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.errors import BadRequestError

@@ -3,7 +3,7 @@
 from typing import Final
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
-from aeorsync.client.calls.moments import Moment, to_epoch_ms
+from aeorsync.client.calls.point_in_time import Moment, to_epoch_ms
 from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire.timeline import Timeline

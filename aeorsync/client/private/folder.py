@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment
+from aeorsync.client.calls.point_in_time import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import DryRunOptions, Moment, to_epoch_ms
+from aeorsync.client.calls.point_in_time import DryRunOptions, Moment, to_epoch_ms
 from aeorsync.client.history import merge_versions
 from aeorsync.client.model import (
     DIRECTORY,
