@@ -62,7 +62,7 @@ RELEASED = {
     "aeorsync.client.history": "versions_of",
     "aeorsync.client.private.folder": "AsyncPrivateFolder",
     "aeorsync.client.private.notes": "DeletionNotes Noting",
-    "aeorsync.client.private.past": "FORGED PAUSE_MS PrivatePast",
+    "aeorsync.client.private.history": "FORGED PAUSE_MS PrivatePast",
     "aeorsync.client.private.pieces": "BATCH Pieces PrivateDownload Splitter forged",
     "aeorsync.client.private.reading": "PrivateReads require_match",
     "aeorsync.client.private.renewal": "Begun Renewed begin renew",

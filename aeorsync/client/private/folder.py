@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.point_in_time import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
-from aeorsync.client.private.past import FORGED_KIND, PrivateHistoryCalls
+from aeorsync.client.private.history import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
