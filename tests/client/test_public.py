@@ -64,7 +64,7 @@ RELEASED = {
     "aeorsync.client.private.notes": "DeletionNotes Noting",
     "aeorsync.client.private.history": "FORGED PAUSE_MS PrivatePast",
     "aeorsync.client.private.pieces": "BATCH Pieces PrivateDownload Splitter forged",
-    "aeorsync.client.private.reading": "PrivateReads require_match",
+    "aeorsync.client.private.reads": "PrivateReads require_match",
     "aeorsync.client.private.renewal": "Begun Renewed begin renew",
     "aeorsync.client.private.roots": "Roots find_root has_rules roots_in store_of",
     "aeorsync.client.private.server": "BACK NO_SEAL PrivateServer visible_of written_again",

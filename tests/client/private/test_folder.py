@@ -24,7 +24,7 @@ from aeorsync import (
     Restored,
     TooDeepError,
 )
-from aeorsync.client.private import reading, writing
+from aeorsync.client.private import reads, writing
 from tests.client.conftest import client_of
 from tests.client.private.conftest import chunks_of, contents, hidden, plant
 from tests.support.loops import run
@@ -115,7 +115,7 @@ def test_the_end_of_a_long_file_is_read_without_the_rest(node, diary, folder):
 
 @pytest.mark.parametrize("many", [0, 100])
 def test_listings_show_the_metadata_from_authenticated_headers(diary, folder, monkeypatch, many):
-    monkeypatch.setattr(reading, "_BULK_THRESHOLD", many)
+    monkeypatch.setattr(reads, "_BULK_THRESHOLD", many)
     long = "é" * 127 + "x"
     diary.put(f"{folder}/{long}/{long}", b"12345", mtime_ns=7_000_000)
     diary.put(f"{folder}/b *.txt", b"")
@@ -361,7 +361,7 @@ def test_deleted_folder_does_not_displace_a_file_with_the_same_name(diary, folde
 def test_a_deleted_file_that_a_node_puts_back_is_forged(
     client, diary, folder, monkeypatch, sides, many
 ):
-    monkeypatch.setattr(reading, "_BULK_THRESHOLD", many)
+    monkeypatch.setattr(reads, "_BULK_THRESHOLD", many)
     path, versions = f"{folder}/d/a", []
     for side in range(sides):
         diary.put(path, b"%d" % side)
