@@ -76,7 +76,7 @@ RELEASED = {
         list_files mend_sign open_slots owner parse_kdf read_chunks read_kdf read_keys read_small
         remove_slots require_key require_room unlock
     """,
-    "aeorsync.client.private.writing": """
+    "aeorsync.client.private.writes": """
         Change MAX_CHANGES PrivateWrites Step Told deepest_first deletion
     """,
     "aeorsync.client.reading": "Download ReadCalls entry_of missing",

@@ -28,7 +28,7 @@ from aeorsync.client.private.renewal import encrypt_and_upload
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.client.private.store import map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
+from aeorsync.client.private.writes import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private import layout

@@ -13,7 +13,7 @@ from aeorsync.client.private.history import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
-from aeorsync.client.private.writing import Change
+from aeorsync.client.private.writes import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import conflict_copy_name, next_numbered_name
 from aeorsync.core.private.seals import strip_mark

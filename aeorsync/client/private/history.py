@@ -38,7 +38,7 @@ from aeorsync.client.private.store import (
     map_concurrently,
 )
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import (
+from aeorsync.client.private.writes import (
     AtomicStep,
     Change,
     ListedEntry,

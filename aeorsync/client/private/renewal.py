@@ -31,7 +31,7 @@ from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, has_access_rules
 from aeorsync.client.private.store import EncryptedStore, map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
+from aeorsync.client.private.writes import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout

@@ -24,7 +24,7 @@ from aeorsync import (
     Restored,
     TooDeepError,
 )
-from aeorsync.client.private import reads, writing
+from aeorsync.client.private import reads, writes
 from tests.client.conftest import client_of
 from tests.client.private.conftest import chunks_of, contents, hidden, plant
 from tests.support.loops import run
@@ -149,7 +149,7 @@ def test_a_path_too_long_for_a_glob_works_and_one_too_long_for_a_node_is_refused
 def test_moves_and_copies_transfer_no_content_and_span_several_commits(
     node, diary, folder, monkeypatch
 ):
-    monkeypatch.setattr(writing, "MAX_CHANGES", 3)
+    monkeypatch.setattr(writes, "MAX_CHANGES", 3)
     want = {"a": None, "a/e": None, "a/in": None, "a/in/long": LONG, "a/l": "in/long"}
     want |= {f"a/{n}": b"%d" % n for n in range(5)}
     for path, what in want.items():
