@@ -25,7 +25,7 @@ from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import encrypt_and_upload
-from aeorsync.client.private.rewriting import rewrite_change, winning_version
+from aeorsync.client.private.rewrites import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.client.private.store import map_concurrently, require_authentic
 from aeorsync.client.private.writes import Change, ListedEntry, deepest_first, delete_change

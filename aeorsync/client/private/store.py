@@ -17,7 +17,7 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import EncryptedPieces, PieceSplitter, forged_error
-from aeorsync.client.private.rewriting import winning_version
+from aeorsync.client.private.rewrites import winning_version
 from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids

@@ -15,7 +15,7 @@ from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader
 from aeorsync.client.calls.writes import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reads import PrivateReadCalls, require_etag_match
-from aeorsync.client.private.rewriting import rewrite_change, winning_version
+from aeorsync.client.private.rewrites import rewrite_change, winning_version
 from aeorsync.client.private.store import require_authentic
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
