@@ -35,10 +35,10 @@ from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import vault
-from aeorsync.client.private.deleted import PrivateTrashLookup
 from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewrites import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewrites import rewrite_change as written_again  # noqa: F401  # released
+from aeorsync.client.private.trash_lookup import PrivateTrashLookup
 from aeorsync.client.private.vault import as_chunk, chunk_ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
