@@ -14,18 +14,18 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.wire.answers import Copied as Copied  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import Difference as Difference  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import MomentChange as MomentChange  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import Promoted as Promoted  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import Trashed as Trashed  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import Unanswered as Unanswered  # noqa: PLC0414  # public here
-from aeorsync.wire.answers import Undeleted as Undeleted  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Ancestor as Ancestor  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Author as Author  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import BesideCopy as BesideCopy  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import ConflictVersion as ConflictVersion  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Kept as Kept  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Copied as Copied  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Difference as Difference  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import MomentChange as MomentChange  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Promoted as Promoted  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Trashed as Trashed  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Unanswered as Unanswered  # noqa: PLC0414  # public here
+from aeorsync.wire.responses import Undeleted as Undeleted  # noqa: PLC0414  # public here
 
 Kind = Literal["file", "directory", "symlink"]
 

@@ -95,7 +95,7 @@ RELEASED = {
         UNREADABLE UnauthorizedError UnavailableError UnconfirmedError UntrustedError
         WouldMergeError
     """,
-    "aeorsync.wire.answers": """
+    "aeorsync.wire.responses": """
         Copied Difference MomentChange Promoted Trashed Unanswered Undeleted
     """,
     "aeorsync.wire.blobs": """

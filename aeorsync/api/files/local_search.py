@@ -38,7 +38,7 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.answers import Unanswered
+from aeorsync.wire.responses import Unanswered
 
 MAX_RESULTS: Final = 100
 """Maximum number of results per page."""

@@ -48,7 +48,7 @@ from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
-from aeorsync.wire.answers import Unanswered
+from aeorsync.wire.responses import Unanswered
 
 DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""

@@ -23,7 +23,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.snapshots import Fork
-from aeorsync.wire.answers import Promoted
+from aeorsync.wire.responses import Promoted
 
 routes = Routes()
 

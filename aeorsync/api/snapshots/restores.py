@@ -44,8 +44,8 @@ from aeorsync.storage.snapshots.moment import (
 )
 from aeorsync.storage.tree.private_folders import private_root, refuse_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
-from aeorsync.wire.answers import MomentChange
 from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.responses import MomentChange
 
 _MAX_LISTED: Final = 1000
 """Maximum number of paths listed in a response."""

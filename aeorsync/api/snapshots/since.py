@@ -17,7 +17,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.snapshots.forks import ForkView
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.answers import Difference
+from aeorsync.wire.responses import Difference
 
 _Rows = Iterable[tuple[bytes, bytes | None, bytes | None]]
 """Keys with their old and new entries."""

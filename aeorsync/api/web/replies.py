@@ -10,8 +10,8 @@ from typing import Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.wire.answers import Copied, Trashed, Undeleted
 from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.responses import Copied, Trashed, Undeleted
 
 
 class Problem(msgspec.Struct, frozen=True):
