@@ -85,7 +85,6 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
-from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import (
@@ -100,6 +99,7 @@ from aeorsync.wire.sync import (
     SeenReply,
 )
 from aeorsync.wire.timeline import Timeline, TimelineEntry
+from aeorsync.wire.trash import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
 __all__ = [
     "AeorError",

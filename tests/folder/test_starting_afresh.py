@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemR
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
-from aeorsync.wire.deleted import TrashReply, TrashRequest
+from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.stories import (
     ANY,
     PULL,

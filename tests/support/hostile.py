@@ -16,10 +16,10 @@ from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
-from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
+from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.support.loops import run
 
 MTIME = 1_700_000_000_000_000_000

@@ -38,7 +38,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
-from aeorsync.wire.deleted import (
+from aeorsync.wire.trash import (
     MAX_PATHS,
     DeletedPath,
     DeletedVersion,

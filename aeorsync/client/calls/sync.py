@@ -40,7 +40,6 @@ from aeorsync.remote import framed
 from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, Stream
 from aeorsync.runtime import randomness
 from aeorsync.wire import blobs, framing
-from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta, DeltaBases, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER, REQUEST_ID_HEADER
@@ -56,6 +55,7 @@ from aeorsync.wire.sync import (
     SeenReply,
     SeenRequest,
 )
+from aeorsync.wire.trash import MAX_PATHS, TrashReply, TrashRequest
 
 MAX_CHECK_HASHES: Final = 8_192
 """Maximum number of hashes in one `check` request."""

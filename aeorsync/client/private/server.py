@@ -70,7 +70,6 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
-from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
@@ -85,6 +84,7 @@ from aeorsync.wire.sync import (
     PathOnly,
     SeenReply,
 )
+from aeorsync.wire.trash import TrashReply, TrashRequest
 
 HEADER_UNAVAILABLE: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, because the chunk may be on an offline node.

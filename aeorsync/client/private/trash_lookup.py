@@ -17,7 +17,7 @@ from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import ForgedError, TooDeepError
 from aeorsync.runtime import blocking
-from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
+from aeorsync.wire.trash import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
 
 class PrivateTrashLookup:

@@ -28,11 +28,11 @@ from aeorsync.folder.model.local import ConflictCopy, Content, Fingerprint, Sync
 from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
-from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
+from aeorsync.wire.trash import TrashReply, TrashRequest
 
 JoinedChunkIds = bytes
 """Chunk ids, 32 bytes each, joined, in file order."""

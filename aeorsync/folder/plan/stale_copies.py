@@ -47,8 +47,8 @@ from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.scan import program_files
 from aeorsync.runtime import blocking
-from aeorsync.wire.deleted import DeletedPath, TrashRequest
 from aeorsync.wire.headers import NS_PER_MS
+from aeorsync.wire.trash import DeletedPath, TrashRequest
 
 PendingChanges = list[tuple[str, bytes]]
 TrashedVersion = tuple[str, str]
