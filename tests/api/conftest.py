@@ -60,7 +60,7 @@ from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.holding import HoldingReply
+from aeorsync.wire.holdings import HoldingReply
 from tests.api.asking import fill, link, snapshot, unchanged
 from tests.api.streams import Served, served
 from tests.support import repositories

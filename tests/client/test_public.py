@@ -134,7 +134,7 @@ RELEASED = {
         parse_mtime parse_path parse_range print_attachment print_etag print_mode print_mtime
         print_no_range print_path print_range read_pulse
     """,
-    "aeorsync.wire.holding": "HeldFile HoldingReply HoldingRequest",
+    "aeorsync.wire.holdings": "HeldFile HoldingReply HoldingRequest",
     "aeorsync.wire.invitations": """
         Guest HelloReply HelloRequest TakeReply TakeRequest Welcome local_name
     """,

@@ -40,7 +40,7 @@ from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.nodes import NodeBodies
 from aeorsync.storage.tree.views import HOLD_S
 from aeorsync.wire import framing, limits
-from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HoldingReply, HoldingRequest
+from aeorsync.wire.holdings import FetchPastReply, FetchPastRequest, HoldingReply, HoldingRequest
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import (
     MAX_RESPONSE_BYTES,

@@ -24,7 +24,7 @@ from aeorsync.remote.peer import STREAM_TIMEOUT_S
 from aeorsync.runtime import blocking
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HeldFile, HoldingRequest
+from aeorsync.wire.holdings import FetchPastReply, FetchPastRequest, HeldFile, HoldingRequest
 from aeorsync.wire.limits import MIB
 
 _BATCH_BYTES = 64 * MIB

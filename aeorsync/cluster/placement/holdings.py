@@ -55,7 +55,7 @@ from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
 from aeorsync.storage.store.notes import TEXT, Note
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.holding import HeldFile, HoldingReply, HoldingRequest
+from aeorsync.wire.holdings import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB
 
 PROMISE_S: Final = 1800.0

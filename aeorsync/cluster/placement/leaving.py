@@ -41,7 +41,7 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
-from aeorsync.wire.holding import HoldingRequest
+from aeorsync.wire.holdings import HoldingRequest
 
 POLL_S: Final = 2.0
 """Seconds between checks of the other nodes' progress."""

@@ -8,7 +8,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.storage.store.base import PERMIT
-from aeorsync.wire.holding import HeldFile
+from aeorsync.wire.holdings import HeldFile
 from tests.support.loops import call_test
 from tests.support.repositories import put
 from tests.tools.simulation.placed import FOLDER, Placed, PlacedNode

@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.tree.views import NodeCache
-from aeorsync.wire.holding import HeldFile
+from aeorsync.wire.holdings import HeldFile
 from tests.cluster.pairs import put_each
 from tests.cluster.placement.conftest import Story
 from tests.support.clock import FakeClock

@@ -21,7 +21,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.placement import Share
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
-from aeorsync.wire.holding import HeldFile
+from aeorsync.wire.holdings import HeldFile
 from tests.support.keeping import Keeps
 from tests.support.postgres import Server, serving
 from tests.support.repositories import get, put

@@ -58,7 +58,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, is_sound
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.deltas import DeltaBases
-from aeorsync.wire.holding import HoldingReply, HoldingRequest
+from aeorsync.wire.holdings import HoldingReply, HoldingRequest
 from tests.tools.simulation.acts import commit, step
 from tests.tools.simulation.departing import DEPARTING, end_leaving, make_leaving
 from tests.tools.simulation.disk import CrashedError
