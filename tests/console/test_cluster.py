@@ -79,9 +79,9 @@ def open_with_modified_status(page: Page, change: Callable[[dict[str, Any]], Non
     """Open the page with a modified status response, for states that take hours to reach."""
 
     def answer(route: Route) -> None:
-        told = route.fetch().json()
-        change(told)
-        route.fulfill(json=told)
+        body = route.fetch().json()
+        change(body)
+        route.fulfill(json=body)
 
     page.route("**/sync/status", answer)
     go(page, "cluster")
@@ -189,9 +189,9 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
 
 
 def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
-    def change(told: dict[str, Any]) -> None:
+    def change(body: dict[str, Any]) -> None:
         reason = "its clock is 180.0 s ahead of ours, more than 30 s; check NTP on both"
-        told["peers"][0] |= {"state": "honeymoon", "reason": reason, "clock_offset_ms": 180_000}
+        body["peers"][0] |= {"state": "honeymoon", "reason": reason, "clock_offset_ms": 180_000}
 
     open_with_modified_status(page, change)
     advice = re.compile("Its clock is 3 min ahead. Set the time on both machines")
@@ -202,16 +202,16 @@ def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
 
 
 def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
-    stands: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
-    stands |= {"presence": "suspected"}
-    open_with_modified_status(page, lambda told: told["peers"][0].update(stands))
+    peer_fields: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
+    peer_fields |= {"presence": "suspected"}
+    open_with_modified_status(page, lambda body: body["peers"][0].update(peer_fields))
     expect(
         page.get_by_text("Last seen 3 min ago. The node may just be slow.").first
     ).to_be_visible()
-    stands |= {"presence": "failed", "state": "disconnected", "reason": "timed out"}
+    peer_fields |= {"presence": "failed", "state": "disconnected", "reason": "timed out"}
     text = "Last seen 3 min ago. The node will catch up automatically when it is back online."
     expect(page.get_by_text(text).first).to_be_visible()  # the page refreshes automatically
-    stands |= {"presence": "active", "behind_since": None}
+    peer_fields |= {"presence": "active", "behind_since": None}
     go(page, "cluster?again")
     text = "This node cannot reach the peer, but the peer connects to this node."
     expect(page.get_by_text(text).first).to_be_visible()
@@ -219,7 +219,7 @@ def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
 
 def test_node_that_was_offline_asks_whether_to_keep_deleted_files(page: Page) -> None:
     absence = {"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
-    open_with_modified_status(page, lambda told: told.update(absence=absence))
+    open_with_modified_status(page, lambda body: body.update(absence=absence))
     press(page, "Review")
     dialog = page.get_by_role("dialog", name="Deleted while this node was offline")
     expect_text(dialog, "/<i>.txt")
@@ -246,7 +246,7 @@ def test_running_sync_shows_its_progress(page: Page) -> None:
         "path": "/Photos/2026/<b>.jpg",
         "started_at": int(time.time() * 1000) - 10_000,
     }
-    open_with_modified_status(page, lambda told: told["peers"][0].update(progress=running))
+    open_with_modified_status(page, lambda body: body["peers"][0].update(progress=running))
     bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
     expect_text(page, "1,200 of 5,000 files")
@@ -362,8 +362,8 @@ def test_folder_policy_is_validated_created_and_removed(
 def test_folder_policy_can_limit_the_number_of_copies(
     page: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    said = {"path": "/Photos", "writers": [second.node_id]}
-    client.put("/sync/policies", json=said).raise_for_status()
+    policy_body = {"path": "/Photos", "writers": [second.node_id]}
+    client.put("/sync/policies", json=policy_body).raise_for_status()
     go(page, "cluster")
     table = page.get_by_role("region", name="Folder policies")
     dialog = page.get_by_role("dialog")
@@ -392,16 +392,16 @@ def test_node_role_can_be_set_to_reject_local_writes(
     members = client.get("/sync/members").json()["items"]
     closed = [one["node_id"] for one in members if one["reject_local_writes"]]
     assert len(closed) == 1
-    answer = client.patch(f"/sync/members/{closed[0]}", json={"reject_local_writes": None})
-    answer.raise_for_status()
+    response = client.patch(f"/sync/members/{closed[0]}", json={"reject_local_writes": None})
+    response.raise_for_status()
     assert closed[0] in {node.node_id, second.node_id}
 
 
 def test_folder_on_a_non_writer_node_warns_that_changes_stay_local(
     page: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    said = {"path": "/notes", "writers": [second.node_id]}
-    client.put("/sync/policies", json=said).raise_for_status()
+    policy_body = {"path": "/notes", "writers": [second.node_id]}
+    client.put("/sync/policies", json=policy_body).raise_for_status()
     put(client, "/notes/a.txt", b"a")
     go(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
@@ -425,11 +425,11 @@ def test_data_placement_shows_each_nodes_share_and_pending_transfers(
     expect(page.get_by_role("region", name="Folder policies")).to_contain_text("One node")
 
     def answer(route: Route) -> None:
-        told = route.fetch().json()
+        body = route.fetch().json()
         moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000}
-        told["items"][0]["moves"] |= moves
-        told["items"][1]["leaving"] |= {"leaving": True, "files": 3, "bytes": 5_000_000}
-        route.fulfill(json=told)
+        body["items"][0]["moves"] |= moves
+        body["items"][1]["leaving"] |= {"leaving": True, "files": 3, "bytes": 5_000_000}
+        route.fulfill(json=body)
 
     page.route("**/sync/placement/nodes", answer)
     expect_text(shares, "12 files (60 MB) to download, about 2 min left.")

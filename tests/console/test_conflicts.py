@@ -75,8 +75,12 @@ def test_versions_are_labeled_with_user_and_key_name(
         person = {"username": name, "rules": [{"**": "crudl---"}]}
         user = client.post("/system/users", json=person).raise_for_status().json()
         for label in labels:
-            asked = {"user_id": user["user_id"], "label": label}
-            key = client.post("/auth/keys/admin", json=asked).raise_for_status().json()["api_key"]
+            key_request = {"user_id": user["user_id"], "label": label}
+            key = (
+                client.post("/auth/keys/admin", json=key_request)
+                .raise_for_status()
+                .json()["api_key"]
+            )
             fields = {"X-AeorSync-Base": '""', "Authorization": f"Bearer {key}"}
             put(client, f"{folder}/people.txt", label.encode(), **fields)
     open_conflicts(page)

@@ -229,11 +229,11 @@ def test_holding_the_delete_key_deletes_only_one_file(
     folder_page.get_by_role("row").filter(has_text="a.txt").focus()
     folder_page.keyboard.down("Delete")
     expect(folder_page.get_by_role("row").filter(has_text="b.txt")).to_be_focused()
-    with requests(folder_page) as asked:
+    with requests(folder_page) as requested:
         folder_page.keyboard.down("Delete")
         folder_page.keyboard.up("Delete")
         folder_page.evaluate("fetch('/console/session').then(() => {})")
-    assert not [one for one in asked if one.method == "POST"]
+    assert not [one for one in requested if one.method == "POST"]
     assert "b.txt" in file_sizes(client, folder)
 
 
@@ -256,7 +256,9 @@ def test_stale_listing_response_does_not_replace_a_newer_one(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
     held: list[tuple[Route, APIResponse]] = []
-    folder_page.route(f"**/files{folder}/?*", lambda way: held.append((way, way.fetch())), times=1)
+    folder_page.route(
+        f"**/files{folder}/?*", lambda route: held.append((route, route.fetch())), times=1
+    )
     delete(client, f"{folder}/a.txt")
     wait_until(lambda: folder_page.title() and held)
     put(client, f"{folder}/new.txt", b"")

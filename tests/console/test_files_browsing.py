@@ -65,8 +65,8 @@ def scroll_to_row(page: Page, row: int) -> None:
 def downloaded_archive_names(page: Page) -> list[str]:
     with page.expect_download() as saved:
         press(page, "Download")
-    with zipfile.ZipFile(saved.value.path()) as large_folder:
-        return large_folder.namelist()
+    with zipfile.ZipFile(saved.value.path()) as archive:
+        return archive.namelist()
 
 
 def test_large_folder_can_be_navigated_by_keyboard(large_folder: Page) -> None:
@@ -318,7 +318,7 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
     made = create_files(client, folder, 510)
     open_folder(page, folder, 510)
     page.get_by_label("Select all").click()
-    with requests(page) as asked:
+    with requests(page) as requested:
         page.get_by_role("button", name="Delete", exact=True).click()
         expect_text(page, "Deleted 510 items.")
         assert file_sizes(client, folder) == {}
@@ -326,7 +326,7 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
         press(page, "Undo")
         expect(page.get_by_text("510 items", exact=True)).to_be_visible()
     assert sorted(file_sizes(client, folder)) == made
-    assert [one.method for one in asked if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
+    assert [one.method for one in requested if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
 
 
 def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:

@@ -182,10 +182,10 @@ def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
     expect(thumbnails(signed_out)).to_have_count(len(NAMES))
     expect(thumbnails(signed_out).first).to_have_js_property("naturalWidth", 168)
     look(signed_out, "files-pictures")
-    with requests(signed_out) as asked:
+    with requests(signed_out) as requested:
         signed_out.reload()
         expect(thumbnails(signed_out)).to_have_count(len(NAMES))
-    assert not [one.url for one in asked if one.url.endswith(NAMES)]
+    assert not [one.url for one in requested if one.url.endswith(NAMES)]
     press(signed_out, "Sign out")
     expect(signed_out.get_by_label("Key")).to_be_visible()
     # Requests to one database are processed in order, so this one runs after the deletion.

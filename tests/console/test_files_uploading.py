@@ -100,11 +100,11 @@ def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
 ) -> None:
     film = write_random_file(tmp_path / "film.bin", 2 * MIB)
     put(client, f"{folder}-elsewhere", film.read_bytes())
-    with requests(folder_page) as asked:
+    with requests(folder_page) as requested:
         choose_uploads(folder_page, "Files", film)
         expect(uploaded_heading(folder_page, 1)).to_be_visible()
-    assert any(one.url.endswith("/blobs/check") for one in asked)
-    assert not any(UPLOAD_ROUTES.search(one.url) for one in asked)
+    assert any(one.url.endswith("/blobs/check") for one in requested)
+    assert not any(UPLOAD_ROUTES.search(one.url) for one in requested)
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
@@ -169,9 +169,9 @@ def local_file(tmp_path: Path) -> Path:
 
 
 def choose_overwrite_option(page: Page, what: str) -> None:
-    question = page.get_by_role("dialog", name="a.txt already exists")
-    press(question, what)
-    expect(question).to_be_hidden()
+    dialog = page.get_by_role("dialog", name="a.txt already exists")
+    press(dialog, what)
+    expect(dialog).to_be_hidden()
 
 
 def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
@@ -270,13 +270,13 @@ def test_after_a_reload_only_the_rest_is_sent(
     folder_page.unroute(UPLOAD_ROUTES)
     expect_text(panel, "film.bin did not finish uploading")
     look(folder_page, "files-unfinished")
-    with requests(folder_page) as asked:
+    with requests(folder_page) as requested:
         with folder_page.expect_file_chooser() as chooser:
             press(panel, "Select again")
         chooser.value.set_files(film)
         expect(uploaded_heading(folder_page, 1)).to_be_visible()
     sent = [
-        int(one.headers["x-aeorsync-coming"]) for one in asked if UPLOAD_ROUTES.search(one.url)
+        int(one.headers["x-aeorsync-coming"]) for one in requested if UPLOAD_ROUTES.search(one.url)
     ]
     assert 0 < sum(sent) < 3 * MIB
     assert file_sizes(client, folder) == {"film.bin": 10 * MIB}

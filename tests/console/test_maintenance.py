@@ -45,9 +45,9 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     expect(table.get_by_role("cell", name="Create snapshot Saves")).to_be_visible()
     people = page.get_by_role("combobox", name="Manual snapshots")
     people.press("ArrowDown")  # an accidental key press would reduce retention to one month
-    question = page.get_by_role("dialog", name="Keep snapshots for 1 month?")
+    dialog = page.get_by_role("dialog", name="Keep snapshots for 1 month?")
     look(page, "upkeep-shorter")
-    press(question, "Cancel")
+    press(dialog, "Cancel")
     expect(people).to_have_value("0")
     page.get_by_role("combobox", name="Automatic snapshots").select_option("3")
     press(page.get_by_role("dialog"), "Delete older snapshots")

@@ -75,8 +75,8 @@ def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str
             expect(page.get_by_role("button", name=name)).to_have_count(0)
     audit(page, "private-store")
     page.get_by_role("searchbox").fill("may")
-    told = page.get_by_role("status").filter(has_text="nodes cannot search it")
-    expect(told).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")
+    notice = page.get_by_role("status").filter(has_text="nodes cannot search it")
+    expect(notice).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")
 
 
 def test_folder_url_of_the_marker_file_shows_the_private_folder(

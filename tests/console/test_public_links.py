@@ -54,7 +54,7 @@ def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
     url = share("/notes")
     held: list[Route] = []
     signed_out.route(
-        lambda asked: asked.partition("?")[0] == url,
+        lambda requested: requested.partition("?")[0] == url,
         lambda route: (
             route.continue_() if route.request.is_navigation_request() else held.append(route)
         ),
@@ -120,10 +120,10 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     go(page, f"files{folder}")
     page.get_by_role("checkbox", name="Select inbox").check()
     page.get_by_role("button", name="Share", exact=True).click()
-    asked = page.get_by_role("dialog", name="Share “inbox”")
-    asked.get_by_role("radio", name="Upload files").check()
+    dialog = page.get_by_role("dialog", name="Share “inbox”")
+    dialog.get_by_role("radio", name="Upload files").check()
     audit(page, "share-upload")
-    press(asked, "Create and copy link")
+    press(dialog, "Create and copy link")
     expect_text(page, "Anyone with the download link to")
     audit(page, "share-upload-made")
 
@@ -132,14 +132,14 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     go(page, "files")
     page.get_by_role("checkbox", name="Select Photos").check()
     page.get_by_role("button", name="Share", exact=True).click()
-    asked = page.get_by_role("dialog", name="Share “Photos”")
-    expect(asked.get_by_role("radio", name="View and download")).to_be_checked()
+    dialog = page.get_by_role("dialog", name="Share “Photos”")
+    expect(dialog.get_by_role("radio", name="View and download")).to_be_checked()
     audit(page, "share")
-    asked.get_by_label("Page title").fill("For the grandparents")
+    dialog.get_by_label("Page title").fill("For the grandparents")
     last = datetime.now(UTC).replace(hour=23, minute=59, second=0) + timedelta(days=3)
-    asked.get_by_label("Expires").select_option("on a date…")
-    asked.get_by_label("Expiration date").fill(last.date().isoformat())
-    press(asked, "Create and copy link")
+    dialog.get_by_label("Expires").select_option("on a date…")
+    dialog.get_by_label("Expiration date").fill(last.date().isoformat())
+    press(dialog, "Create and copy link")
     ready = page.get_by_role("dialog", name=re.compile("^Link (copied|created)"))
     expect(ready.get_by_label("Public link", exact=True)).to_contain_text("/s/")
     expect(ready.get_by_text("until", exact=False).first).to_be_visible()

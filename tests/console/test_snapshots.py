@@ -18,7 +18,7 @@ from tests.support.browser import audit, go
 
 
 @pytest.fixture(autouse=True)
-def _only_two_files_to_change_and_no_snapshot(client: httpx.Client) -> None:
+def _reset_files_and_snapshots(client: httpx.Client) -> None:
     for one in client.get("/versions/snapshots").json()["items"]:
         client.delete(f"/versions/snapshots/{one['id']}").raise_for_status()
     client.delete("/files/trip?recursive=true")
