@@ -427,8 +427,8 @@ async def repair_or_relist(peer: PeerContext, *, is_gentle: bool, asks_peer: boo
     try:
         return await run_repair(peer, is_gentle=is_gentle, asks_peer=asks_peer)
     except NotFoundError:
-        # The peer filters what it gives to this node, and so refuses tree nodes. It lists the
-        # entries that pass its filters instead.
+        # The peer filters the paths that it sends to this node, and so refuses to serve tree
+        # nodes. It lists the entries that pass its filters instead.
         report = await run_cycle(peer, lists_all=True)
     if asks_peer:
         with suppress(AeorError):

@@ -183,7 +183,8 @@ class NodeSession:
             if self._context.shut_out is not None:
                 self._context.shut_out.accept(link.record.peer_id)
             if absence is not None:
-                # Before any data flows, even if a person has forced the link to be active.
+                # This check precedes any transfer, even if a user has forced the connection to be
+                # active.
                 await absence.check_with_peer(
                     link.record.peer_id, lambda: self._context.dial(link.record.address)
                 )
@@ -514,9 +515,9 @@ class CycleReporter:
 async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
     """Rewrite versions from the future, once a peer's clock agrees with this node's.
 
-    `storage.maintenance.future_versions` says which versions these are, and rewrites them.
+    `storage.maintenance.future_versions` selects and rewrites these versions.
 
-    Nothing is done if a person forced the link, since the clocks may then disagree.
+    Nothing is done if a user forced the connection, because the clocks may then disagree.
     """
     if is_forced or not await blocking.run(may_have_future_versions, repository, wall):
         return

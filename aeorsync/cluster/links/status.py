@@ -57,7 +57,7 @@ class LinkStatus:
         self.cycles = SyncStatus()
         # When this node last had all of the peer's changes; None if never.
         self.synced_at: int | None = None
-        self.is_forced = False  # whether the link is active only because a person forced it
+        self.is_forced = False  # whether the connection is active only because a user forced it
         # When this node last applied a complete push from the peer; None if never.
         self.offered_at: int | None = None
         # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
@@ -215,7 +215,7 @@ class PeerPresence:
     """Tracks whether one peer is online. Belongs to one event loop."""
 
     def __init__(self, settings: DetectorSettings, tell: Callable[[], None]) -> None:
-        """Start with no heartbeat received; ``tell`` is called after each change."""
+        """Start with no heartbeat received; ``on_change`` is called after each change."""
         self._now = asyncio.get_running_loop().time
         self._detector = FailureDetector(settings, self._now())
         self._called_at: float | None = None

@@ -108,8 +108,8 @@ def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
 async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial) -> JoinResult:
     """Join the cluster of the node at ``target``.
 
-    ``secret`` is a root API key, or a root token. StartupError if the cluster refuses this node,
-    or does not answer.
+    ``secret`` is a root API key, or a root token. Raises StartupError if the cluster refuses this
+    node, or does not respond.
     """
     request = JoinRequest(joining.own_url, joining.label, joining.node_id)
     with as_startup_errors():

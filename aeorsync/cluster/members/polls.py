@@ -174,7 +174,8 @@ class TombstonePolls:
         """Advance the poll by one step, and return the tombstones that can be dropped.
 
         Args:
-            unheard: The tombstones that are currently waiting, excluding those in `kept`.
+            unacknowledged: The tombstones that are currently waiting, excluding those in
+                `retained_keys`.
             members: The members that were not removed.
         """
         poll = self._poll

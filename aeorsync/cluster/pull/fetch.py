@@ -114,7 +114,7 @@ async def fetch_manifests(
 ) -> None:
     """Fetch the manifests of files whose content belongs on other nodes.
 
-    Those that the peer does not have are fetched when somebody reads the file.
+    Manifests that the peer does not have are fetched when a client reads the file.
     """
     space = SpaceCheck(repository, contents)
     for group in group_by_size(contents):
@@ -307,7 +307,7 @@ class MissingChunks(msgspec.Struct, frozen=True):
 def find_missing(
     repository: Repository, contents: list[Content], lost: dict[bytes, str]
 ) -> MissingChunks:
-    """Ask the store which chunks some files lack, and keep the others. Blocking."""
+    """Look up the missing chunks of some files, and protect their stored chunks. Blocking."""
     try:
         wanted, are_pieces = repository.touch_file_chunks(contents)
     except CorruptError:
