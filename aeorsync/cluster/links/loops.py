@@ -246,7 +246,7 @@ class PushLoop:
             self._failures, wait = 0, self._context.sync_interval_s
         self._due_at = asyncio.get_running_loop().time() + wait
         self.error = error.message
-        _log.info("not pushed", peer=peer.link.address, why=error.message)
+        _log.info("push failed", peer=peer.link.address, why=error.message)
 
 
 class RepairLoop:

@@ -124,7 +124,11 @@ class Mesh:
             # The leaving nodes know its address, as long as they still respond.
             if address := await self._links.discovery.locate(successor):
                 await self._links.add(address, {"meshed": False}, successor)
-                _log.info("linked, since the others are leaving", node=successor, peer=address)
+                _log.info(
+                    "connected to a remaining node, because all peers are leaving",
+                    node=successor,
+                    peer=address,
+                )
 
     # Reconciling the links
 
@@ -195,7 +199,7 @@ class Mesh:
         for node_id in node_ids:
             link, facts = self._links.by_node_id(node_id), self._roster.facts
             if link is not None and link.record.meshed and facts.own is not None:
-                _log.info("not in this mesh any more", node=node_id)
+                _log.info("node is no longer in this mesh", node=node_id)
                 # Any limit came from the other end, which publishes it for as long as it applies.
                 facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
@@ -235,7 +239,7 @@ class Mesh:
             address = await self._links.discovery.locate(node_id)
             if address is not None:
                 await self._links.mesh(address, node_id)
-                _log.info("linked by the mesh", node=node_id, peer=address)
+                _log.info("mesh connection added", node=node_id, peer=address)
                 del self._searches[node_id]
                 return
         search.failures += 1

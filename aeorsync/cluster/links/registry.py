@@ -268,7 +268,12 @@ class LinkRegistry:
                 try:
                     await self._move_to(address, node_id)
                 except AeorError as error:
-                    _log.warning("link not moved", peer=address, node=node_id, why=error.message)
+                    _log.warning(
+                        "peer address could not be updated",
+                        peer=address,
+                        node=node_id,
+                        why=error.message,
+                    )
 
     async def _move_to(self, address: str, node_id: int) -> None:
         """Give a node the address at which it answered, though another link has that address.
@@ -349,7 +354,7 @@ class LinkRegistry:
         del self.all[link.record.id]
         if link.record.node_id is not None:  # in case the link is added again
             self.discovery.remember_address(link.record.node_id, link.record.address)
-        _log.info("link removed", peer=link.record.address, node=link.record.peer_id)
+        _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
 
     def _make(self, record: LinkRecord) -> Link:
         link = self.all[record.id] = Link(self._context, record, self.claim)
@@ -530,7 +535,9 @@ async def notify_removal(context: LinkContext, record: LinkRecord) -> LinkRemova
         # Any response is a success: the peer has removed its link, or had none.
         await remote.leave(context.node_id, record.node_id, LEAVE_S)
     except AeorError as error:
-        _log.warning("peer was not told", peer=record.address, why=error.message)
+        _log.warning(
+            "peer could not be notified of the removal", peer=record.address, why=error.message
+        )
         return LinkRemoval(record.peer_id, peer_told=False, reason=error.message)
     finally:
         await remote.close()

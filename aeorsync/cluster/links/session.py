@@ -503,7 +503,9 @@ class CycleReporter:
             except NotFoundError:
                 return
             except AeorError as error:
-                _log.info("cycles not told", peer=remote.address, why=error.message)
+                _log.info(
+                    "cycle reports could not be sent", peer=remote.address, why=error.message
+                )
                 if taken is not None and self._pending_ack is None:
                     # Retry: a client may be waiting, and the next cycle may be far off.
                     self._pending_ack = taken
@@ -527,7 +529,9 @@ async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bo
             count = await blocking.run(rewrite_future_versions, repository, wall, node)
         except AeorError as error:
             # This is tried again at the next connection to a peer.
-            _log.warning("not written anew, though a clock had been ahead", reason=error.message)
+            _log.warning(
+                "versions with future timestamps could not be rewritten", reason=error.message
+            )
             return
         if count:
-            _log.info("written anew: a clock had been far ahead", versions=count)
+            _log.info("versions with future timestamps were rewritten", versions=count)

@@ -85,7 +85,7 @@ class LinkStatus:
         self.is_forced = event is ConnectionEvent.FORCED or (was_forced and is_unclear)
         if self.is_forced and not was_forced:
             _log.warning(
-                "link is forced to be active",
+                "peer connection is forced to be active",
                 peer=record.address,
                 node=record.peer_id,
                 although=reason,
@@ -128,7 +128,11 @@ class LinkStatus:
         before, others = self.awaited, 0 if is_whole else self.awaited
         self.awaited = min(filter(None, (awaited, others)), default=0)
         if bool(before) != bool(self.awaited):
-            text = "files wait for room on this disk" if awaited else "no file waits for room"
+            text = (
+                "files are waiting for free disk space"
+                if awaited
+                else "no files are waiting for disk space any more"
+            )
             _log.warning(text, peer=record.address, node=record.peer_id, bytes=self.awaited)
 
     def note_attempt(self) -> None:

@@ -181,7 +181,10 @@ class Absence:
                 self._wall.monotonic(),
             )
             self.may_sync = False
-            _log.warning("away for long: others are asked before anything is exchanged")
+            _log.warning(
+                "this node was offline for a long time; checking for missed deletions before "
+                "syncing"
+            )
 
     async def run(self) -> None:
         """Periodically record that this node is running; runs until cancelled."""
@@ -287,7 +290,9 @@ class Absence:
             return
         pending = None if self._found is None else self.pending_check()
         if pending is not None:  # found by this peer, or by another one meanwhile
-            _log.warning("a person has to decide", why=_describe_pending(pending))
+            _log.warning(
+                "a user must decide about missed deletions", why=_describe_pending(pending)
+            )
             return
         if not found.is_reliable:
             self._unreliable_peers.add(node_id)
@@ -299,7 +304,7 @@ class Absence:
     async def _end(self, why: str, **counts: int) -> None:
         self.may_sync, self._found, self._is_apart = True, None, False
         await blocking.run(end_absence, self._repository)
-        _log.info("back after a long time", why=why, **counts)
+        _log.info("syncing resumed after a long absence", why=why, **counts)
         await self._record_running()
 
     async def _record_running(self) -> None:

@@ -182,7 +182,9 @@ class Roster:
     async def remove(self, node_id: int, by: Intent = NODE_INTENT) -> Membership:
         """Remove a node from the cluster permanently; removing it again changes nothing."""
         if node_id == self.node_id:
-            raise ConflictError("a node cannot remove itself; ask another node of the cluster")
+            raise ConflictError(
+                "a node cannot remove itself; send the request to another node of the cluster"
+            )
         known = await self.members()
         if node_id not in known:
             raise NotFoundError(f"node {node_id} is not a member of this cluster")
@@ -317,7 +319,7 @@ class RejectionState:
         if kind is None or f"node {self._node_id} " not in error.told:
             return
         if self.reason is None:
-            _log.error("takes no more changes", reason=_REASONS[kind], said_by=peer)
+            _log.error("this node no longer accepts writes", reason=_REASONS[kind], said_by=peer)
         until = error.details.get("revoked_until")
         if isinstance(until, int):
             await blocking.run(self._note_revoked, until)

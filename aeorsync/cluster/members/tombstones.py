@@ -141,7 +141,7 @@ class TombstoneCollector:
             try:
                 report = await blocking.run(self.collect)
             except AeorError as error:
-                _log.warning("graves not tended", reason=error.message)
+                _log.warning("tombstone collection failed", reason=error.message)
                 continue
             if report.forgotten:
                 _log.info("graves", forgotten=report.forgotten, waiting=report.waiting)
@@ -150,7 +150,7 @@ class TombstoneCollector:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
         survey = self._plan()
         if survey.is_retracted:
-            _log.warning("this database is an older copy of itself, put back", node=self._node)
+            _log.warning("this database was restored from an older copy", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
         may_publish = self._is_quiet() or not self._polls.read_replies()
         if (survey.must_publish and may_publish) or survey.is_retracted:

@@ -38,7 +38,7 @@ async def thin_regularly(repository: Repository) -> None:
         try:
             removed = await blocking.run(remove_surplus_versions, repository)
         except AeorError as error:
-            _log.warning("versions not thinned out", reason=error.message)
+            _log.warning("old versions could not be thinned out", reason=error.message)
         else:
             if removed:
                 _log.info("versions thinned out", removed=removed)
@@ -58,7 +58,7 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
                 if await blocking.run(purging.process_purges):
                     done = head.root, head.graves
             except AeorError as error:
-                _log.warning("a purge has to wait", reason=error.message)
+                _log.warning("purge failed; will retry", reason=error.message)
                 failures += 1
                 pause_s = backoff(failures, RETRY_S, _MAX_RETRY_S, jitter=1)
             else:

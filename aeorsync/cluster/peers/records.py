@@ -104,7 +104,9 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def check(self) -> None:
         """Raise BadRequestError if there are more exclusions than the peer can read."""
         if len(self.effective_excludes or ()) > MAX_FILTERS:
-            text = f"a link with a start_time has at most {MAX_FILTERS - 1} excludes"
+            text = (
+                f"a peer connection with a start_time can have at most {MAX_FILTERS - 1} excludes"
+            )
             raise BadRequestError(f"{text}; nothing was changed")
 
     @property
@@ -460,7 +462,8 @@ def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
     read = validate_peer_globs(globs)
     if max(len(globs), len(read)) > MAX_FILTERS:
         raise BadRequestError(
-            f"a link has at most {MAX_FILTERS} filters; a path without any * counts as two"
+            f"a peer connection can have at most {MAX_FILTERS} filters; a path without any * "
+            "counts as two"
         )
     Globs.parse(read)
     return read

@@ -82,7 +82,7 @@ class Report(msgspec.Struct, frozen=True):
         if not self.problems:
             return None
         first = self.problems[0]
-        return f"{self.problem_count} not taken, first {first.path}: {first.text}"
+        return f"{self.problem_count} rejected, first {first.path}: {first.text}"
 
     def with_page(self, complete: ApplicablePlan, applied: MergeCounts, told: int) -> "Report":
         """Return this report with the results of one more page added."""

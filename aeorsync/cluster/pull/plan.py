@@ -206,7 +206,7 @@ def _to_incoming(
     for link in (version for version in fresh if version.kind == Kind.SYMLINK):
         target = link.target.encode()
         if (content_hash(target), len(target)) != (link.content.hash, link.content.size):
-            raise BadRequestError("the target of the link does not match its hash")
+            raise BadRequestError("the target of the symlink does not match its hash")
     if any(content.size > MAX_FILE for content in lacking):
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
     return IncomingEntry(
