@@ -390,13 +390,13 @@ class FullPullTimer:
         """Return the seconds until the next full pull; negative when it is overdue."""
         return self._last_at + self._intervals * self._interval_s() - self._clock()
 
-    async def wait(self, news: asyncio.Event) -> None:
+    async def wait(self, changes_reported: asyncio.Event) -> None:
         """Wait until the peer reports changes, a full pull is due, or a skipped file fits."""
-        while not news.is_set() and (rest := self.due_in_s()) > 0:
+        while not changes_reported.is_set() and (rest := self.due_in_s()) > 0:
             awaited = self._status.awaited if self._watches_space else 0
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
-                    await news.wait()
+                    await changes_reported.wait()
             if awaited and await blocking.run(self._repository.store.disk_space.spare) >= awaited:
                 self._last_at, self._intervals = -self._interval_s(), 1
 
