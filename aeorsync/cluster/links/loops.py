@@ -125,7 +125,7 @@ class PushLoop:
         """Fail the callers of `wait_for_push`, because the connection is lost."""
         self._waiters.take().fail(error)
 
-    async def run(self, begin: ContextFactory) -> None:
+    async def run(self, make_context: ContextFactory) -> None:
         """Push for as long as the connection lasts."""
         self._is_idle, self._is_pushing, self._ahead = True, False, None
         # The peer may have been restored from a backup that is older than its last receipt. One
@@ -134,20 +134,20 @@ class PushLoop:
         self._knowledge_due_at = asyncio.get_running_loop().time()
         self._due_at = self._knowledge_due_at + GRACE_S
         if self._context.commits is None:
-            await self._schedule_pushes(begin)
+            await self._schedule_pushes(make_context)
             return
-        with self._context.commits.listen(limit=_MAX_WAITING) as heard:
-            await task_group(self._watch_commits(heard, begin), self._schedule_pushes(begin))
+        with self._context.commits.listen(limit=_MAX_WAITING) as commits:
+            await task_group(self._watch_commits(commits, make_context), self._schedule_pushes(make_context))
 
-    async def _watch_commits(self, heard: Listener[Committed], begin: ContextFactory) -> None:
-        async for batch in heard:
+    async def _watch_commits(self, commits: Listener[Committed], make_context: ContextFactory) -> None:
+        async for batch in commits:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
-            link = begin().link
+            link = make_context().link
             if has_relevant_changes(batch, link.peer_id, scope_of_all([link])):
                 self._news.set()
 
-    async def _schedule_pushes(self, begin: ContextFactory) -> None:
+    async def _schedule_pushes(self, make_context: ContextFactory) -> None:
         loop = asyncio.get_running_loop()
         while True:
             with suppress(TimeoutError):
@@ -156,12 +156,12 @@ class PushLoop:
             await asyncio.sleep(DEBOUNCE_S)
             self._news.clear()
             is_due = loop.time() >= self._due_at
-            may_push = self._context.defaults.auto_sync and begin().link.pushes
+            may_push = self._context.defaults.auto_sync and make_context().link.pushes
             if not (self._waiters or may_push):
                 self._due_at = loop.time() + self._context.sync_interval_s
             elif is_due or self._waiters or not self._is_idle:
                 self._is_pushing = True
-                await self._push_once(begin(), is_due=is_due)
+                await self._push_once(make_context(), is_due=is_due)
                 self._is_pushing = False
 
     async def _push_once(self, peer: PeerContext, *, is_due: bool) -> None:
@@ -288,14 +288,14 @@ class RepairLoop:
         """Fail the callers of `wait_for_repair`, because the connection is lost."""
         self._waiters.take().fail(error)
 
-    async def run(self, begin: ContextFactory) -> None:
+    async def run(self, make_context: ContextFactory) -> None:
         """Repair whenever there is a reason to, until a repair fails."""
         if self._began is None:
             self._began = asyncio.get_running_loop().time()
         while True:
             await self._until_due(self._began)
             self._ran_at = asyncio.get_running_loop().time()
-            request, current = self._take(), begin()
+            request, current = self._take(), make_context()
             if not (self._auto_sync or request.waiters or request.has_mismatch):
                 continue
             if not current.link.pulls:
