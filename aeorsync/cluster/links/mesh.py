@@ -149,14 +149,14 @@ class Mesh:
         )
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
-        greeted, self._greeted = self._greeted, set()
-        await self._allow_relinking(greeted)
+        callers, self._greeted = self._greeted, set()
+        await self._allow_relinking(callers)
         wanted = await self._roster.linkable(
             node_id
             for node_id in members.keys() & facts.keys()
             if facts[node_id].topology is Topology.MESH and self._links.by_node_id(node_id) is None
         )
-        return await self._link_due_members(wanted, greeted, len(members))
+        return await self._link_due_members(wanted, callers, len(members))
 
     async def _publish_topology(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Publish this node's manually added links, and whether its first sync is done."""
@@ -204,24 +204,24 @@ class Mesh:
                 facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
-    async def _allow_relinking(self, greeted: set[int]) -> None:
+    async def _allow_relinking(self, callers: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""
         parted = await blocking.run(self._roster.parted.all)
-        for node_id in greeted:
+        for node_id in callers:
             if parted.get(node_id) is Remover.THERE:
                 await blocking.run(self._roster.parted.remove, node_id)
 
     # Members without a link
 
-    async def _link_due_members(self, wanted: set[int], greeted: set[int], members: int) -> float:
+    async def _link_due_members(self, wanted: set[int], callers: set[int], members: int) -> float:
         """Try to link to the members that are due; return the seconds until the next is due."""
         now = asyncio.get_running_loop().time()
         spread = SPREAD_S * members * self._context.jitter()
-        for node_id in greeted:
+        for node_id in callers:
             self._searches.pop(node_id, None)
         self._searches = {
             node_id: self._searches.get(node_id)
-            or _MemberSearch(now if node_id in greeted else now + spread)
+            or _MemberSearch(now if node_id in callers else now + spread)
             for node_id in wanted
         }
         due = sorted(wanted, key=lambda node_id: self._searches[node_id].due_at)
