@@ -448,19 +448,19 @@ class PeerDiscovery:
     async def _advertised_addresses(self, node_id: int) -> list[str]:
         """Return the advertised addresses of a node."""
         heard = self._heard.get(node_id)
-        said = None
+        published = None
         if self._context.roster is not None:
-            said = (await blocking.run(self._context.roster.facts.all)).get(node_id)
-        return [*([heard] if heard else []), *(said.addresses if said else ())]
+            published = (await blocking.run(self._context.roster.facts.all)).get(node_id)
+        return [*([heard] if heard else []), *(published.addresses if published else ())]
 
     async def _ask(self, node_id: int, addresses: list[str]) -> str | None:
         """Return the first of some addresses at which a node answers; None without one."""
-        answers = await asyncio.gather(*(fetch_node_id(self._context, one) for one in addresses))
-        there = list(zip(addresses, answers, strict=True))
-        for address, answer in there:
-            if answer is not None:
-                self.remember_address(answer, address)  # that node may be missing as well
-        return next((address for address, answer in there if answer == node_id), None)
+        node_ids = await asyncio.gather(*(fetch_node_id(self._context, one) for one in addresses))
+        there = list(zip(addresses, node_ids, strict=True))
+        for address, response in there:
+            if response is not None:
+                self.remember_address(response, address)  # that node may be missing as well
+        return next((address for address, response in there if response == node_id), None)
 
     async def _ask_peers(self, node_id: int) -> list[str]:
         """Return the addresses at which active peers reach a node."""
@@ -478,10 +478,10 @@ class PeerDiscovery:
 async def _ask_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
-        answer = await helper.connection.call(
+        response = await helper.connection.call(
             "GET", "/sync/members", deadline_s=IDENTIFY_TIMEOUT_S
         )
-        members = msgspec.json.decode(answer, type=_Members).items
+        members = msgspec.json.decode(response, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
         return None if address is None else _seen_from(helper.address, parse_address(address))
     except (AeorError, *DECODE_ERRORS):
