@@ -298,8 +298,8 @@ class NodeSession:
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):
-                    rests = self._clock.can_skip_probe(event.clock.construct_time)
-                    if not (rests and link.pusher.is_pulled_from):
+                    can_skip = self._clock.can_skip_probe(event.clock.construct_time)
+                    if not (can_skip and link.pusher.is_pulled_from):
                         self._beat.set()
                     continue
                 if isinstance(event, RootChangedEvent):
@@ -336,10 +336,10 @@ class NodeSession:
             if not has_all:
                 self._trigger_pull()
 
-    def _has_all(self, told: RootChangedEvent) -> bool:
+    def _has_all(self, reported: RootChangedEvent) -> bool:
         """Return whether this node's trees equal those that the peer reported."""
         head = self._context.repository.head
-        return (head.root.hex(), head.graves.hex()) == (told.root_hash, told.graves_hash)
+        return (head.root.hex(), head.graves.hex()) == (reported.root_hash, reported.graves_hash)
 
     async def _announce_online(self) -> None:
         """Notify the peer that this node is online, because the peer may be backing off.
@@ -376,9 +376,9 @@ class NodeSession:
             if asks_knowledge:
                 self._asks_at = asyncio.get_running_loop().time() + context.knowledge_s
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
-            taken = await context.acknowledge(peer.link, report)
-            taken = msgspec.structs.replace(taken, hears=sorted(context.direct_sources()))
-            self._notes.queue_acknowledgement(taken, is_awaited=is_awaited)
+            acknowledgement = await context.acknowledge(peer.link, report)
+            acknowledgement = msgspec.structs.replace(acknowledgement, hears=sorted(context.direct_sources()))
+            self._notes.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
     async def _pull_records(self) -> None:
@@ -476,10 +476,10 @@ class CycleReporter:
         is_awaited, self._is_awaited = self._is_awaited, False
         return is_awaited
 
-    def queue_acknowledgement(self, taken: Taken, *, is_awaited: bool) -> None:
+    def queue_acknowledgement(self, acknowledgement: Taken, *, is_awaited: bool) -> None:
         """Queue an acknowledgement, unless the same one was already sent."""
-        if taken != self._sent_ack:
-            self._pending_ack = taken
+        if acknowledgement != self._sent_ack:
+            self._pending_ack = acknowledgement
             self._has_some.set()
             if is_awaited:
                 self._is_urgent.set()
@@ -491,7 +491,7 @@ class CycleReporter:
             with suppress(TimeoutError):
                 async with asyncio.timeout(NOTES_PAUSE_S):
                     await self._is_urgent.wait()
-            taken, body = self._pending_ack, CyclesTold(list(self._waiting), self._pending_ack)
+            acknowledgement, body = self._pending_ack, CyclesTold(list(self._waiting), self._pending_ack)
             self._waiting.clear()
             self._pending_ack = None
             self._has_some.clear()
@@ -506,12 +506,12 @@ class CycleReporter:
                 _log.info(
                     "cycle reports could not be sent", peer=remote.address, why=error.message
                 )
-                if taken is not None and self._pending_ack is None:
+                if acknowledgement is not None and self._pending_ack is None:
                     # Retry: a client may be waiting, and the next cycle may be far off.
-                    self._pending_ack = taken
+                    self._pending_ack = acknowledgement
                     self._has_some.set()
             else:
-                self._sent_ack = taken or self._sent_ack
+                self._sent_ack = acknowledgement or self._sent_ack
 
 
 async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
