@@ -218,13 +218,13 @@ class LinkStatus:
 class PeerPresence:
     """Tracks whether one peer is online. Belongs to one event loop."""
 
-    def __init__(self, settings: DetectorSettings, tell: Callable[[], None]) -> None:
+    def __init__(self, settings: DetectorSettings, on_change: Callable[[], None]) -> None:
         """Start with no heartbeat received; ``on_change`` is called after each change."""
         self._now = asyncio.get_running_loop().time
         self._detector = FailureDetector(settings, self._now())
         self._called_at: float | None = None
         self._told = self._detector.presence
-        self._tell = tell
+        self._tell = on_change
 
     @property
     def state(self) -> Availability:
