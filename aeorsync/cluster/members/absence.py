@@ -490,12 +490,12 @@ async def _compare_once(
     ours = repository.known_versions()
     is_sure = not header.away and (apart or is_subset(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
-    judge = partial(decide_outcome, apart=apart)
+    decide = partial(decide_outcome, apart=apart)
     await _diff_tree_with_peer(
-        repository, remote, lives, partial(_add, found, known, ours, judge), which=0
+        repository, remote, lives, partial(_add, found, known, ours, decide), which=0
     )
     if found.entries or apart:
-        take = partial(_add_deleted, found, known, judge)
+        take = partial(_add_deleted, found, known, decide)
         await _diff_tree_with_peer(repository, remote, graves, take, which=1)
     return found
 
@@ -519,7 +519,7 @@ def _add(  # arguments are bound with `partial`
     found: MissedDeletions,
     known: Knowledge,
     ours: Knowledge,
-    judge: _FateFunction,
+    decide: _FateFunction,
     view: View,
     differences: Iterable[Difference],
 ) -> None:
@@ -530,13 +530,13 @@ def _add(  # arguments are bound with `partial`
     for key, here, there in differences:
         if here is not None and there is None:
             entry = decode_entry(here)
-            if judge(entry, None, known) is FileOutcome.USER_DECIDES:
+            if decide(entry, None, known) is FileOutcome.USER_DECIDES:
                 found.entries[key] = _dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
             if (
                 tombstone is not None
-                and judge(decode_entry(there), tombstone, ours) is FileOutcome.USER_DECIDES
+                and decide(decode_entry(there), tombstone, ours) is FileOutcome.USER_DECIDES
             ):
                 found.obsolete_tombstones.append((key, tombstone))
 
@@ -544,7 +544,7 @@ def _add(  # arguments are bound with `partial`
 def _add_deleted(
     found: MissedDeletions,
     known: Knowledge,
-    judge: _FateFunction,
+    decide: _FateFunction,
     view: View,
     differences: Iterable[Difference],
 ) -> None:
@@ -556,7 +556,7 @@ def _add_deleted(
         deletion, entry = decode_entry(there), view.entry(key)
         if entry is None or not visible_versions(entry).is_live:
             continue
-        if judge(entry, deletion, known) is FileOutcome.USER_DECIDES:
+        if decide(entry, deletion, known) is FileOutcome.USER_DECIDES:
             found.entries[key] = _dots(entry)
             found.deletions[key] = deletion.context
 
