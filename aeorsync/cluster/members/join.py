@@ -285,14 +285,14 @@ async def require_consent(
     root key or token of the other cluster. ``ours`` creates tokens for this node's own cluster,
     and is None if that has no key yet.
     """
-    has = await blocking.run(contents_of_cluster, repository)
-    if has.is_empty:
+    contents = await blocking.run(contents_of_cluster, repository)
+    if contents.is_empty:
         return
     with as_startup_errors():
         cluster = await _fetch_cluster_identity(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
         raise MergeError(
-            _describe_merge(has, next(iter(names), "without a key"), target, cluster.name)
+            _describe_merge(contents, next(iter(names), "without a key"), target, cluster.name)
         )
 
 
@@ -326,23 +326,23 @@ async def _fetch_cluster_identity(
     return _Cluster("", frozenset(), is_ours=True)
 
 
-def _describe_merge(has: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
+def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
     """Return the lines that explain the consequences of a merge."""
     there = f"cluster {theirs}" if theirs else "another cluster"
     one = f"This node has data of its own, and {target} belongs to another cluster."
     keys = "All keys and users of each cluster become valid in both."
     lines = [
         f"{one} Joining merges the two clusters permanently.",
-        f"Here: cluster {ours} with {has}. There: {there}.",
+        f"Here: cluster {ours} with {contents}. There: {there}.",
         (
             "All files of both clusters are copied to all nodes. If a path exists in both, both "
             "versions are kept."
         ),
         keys,
     ]
-    if has.other_members or has.linked:
-        known = ", ".join(has.linked[:_MAX_NAMED]) or "the other nodes"
-        more = f" and {len(has.linked) - _MAX_NAMED} more" if has.linked[_MAX_NAMED:] else ""
+    if contents.other_members or contents.linked:
+        known = ", ".join(contents.linked[:_MAX_NAMED]) or "the other nodes"
+        more = f" and {len(contents.linked) - _MAX_NAMED} more" if contents.linked[_MAX_NAMED:] else ""
         lines.append(
             f"The current peers ({known}{more}) are cut off until each of them joins, too."
         )
