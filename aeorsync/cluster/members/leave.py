@@ -37,12 +37,12 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     """
     folder.remove_granted_join()
     key = replace_key_on_leave(folder, repository)
-    book = LinkStore(repository)
-    for link in book.links():
-        book.remove(link)
-    parted = UnlinkedNodes(repository)
-    for node_id in parted.all():
-        parted.remove(node_id)
+    store = LinkStore(repository)
+    for link in store.links():
+        store.remove(link)
+    removed_peers = UnlinkedNodes(repository)
+    for node_id in removed_peers.all():
+        removed_peers.remove(node_id)
     for address in JOINED.all(repository):
         JOINED.at(address).remove(repository)
     JOINING.remove(repository)
