@@ -144,32 +144,32 @@ class TombstonePolls:
             and link.has_local_filter
             and not (link.given_paths or link.given_excludes)
         )
-        said = self.read_replies().get(self._node)
-        if said is None and not sources:
+        published = self.read_replies().get(self._node)
+        if published is None and not sources:
             return
-        questions = self._read(QUESTIONS, TombstoneQuery).values() if sources else ()
+        queries = self._read(QUESTIONS, TombstoneQuery).values() if sources else ()
         # A file in transit is not stored yet, although its sender may already have acknowledged.
         if not self._is_quiet():
             return
-        before = {} if said is None else said.held
+        before = {} if published is None else published.held
         held = {
-            one.id: before.get(one.id) or self._held(one) for one in questions if one.tombstones
+            one.id: before.get(one.id) or self._held(one) for one in queries if one.tombstones
         }
-        answers = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
-        if answers != said:
-            self._write(ANSWERS, answers)
+        replies = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
+        if replies != published:
+            self._write(ANSWERS, replies)
 
-    def _held(self, question: TombstoneQuery) -> bytes:
-        paths = {path for path, _ in question.tombstones}
+    def _held(self, query: TombstoneQuery) -> bytes:
+        paths = {path for path, _ in query.tombstones}
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
         return bytes(
-            _compare_with_tombstone(here.get(path), entry) for path, entry in question.tombstones
+            _compare_with_tombstone(here.get(path), entry) for path, entry in query.tombstones
         )
 
     def advance(
-        self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]
+        self, unacknowledged: Sequence[UnacknowledgedTombstone], members: frozenset[int]
     ) -> list[UnacknowledgedTombstone]:
         """Advance the poll by one step, and return the tombstones that can be dropped.
 
@@ -179,12 +179,12 @@ class TombstonePolls:
             members: The members that were not removed.
         """
         poll = self._poll
-        if poll is None or poll.members != members or not unheard:
-            self._publish_query(unheard, members, None)
+        if poll is None or poll.members != members or not unacknowledged:
+            self._publish_query(unacknowledged, members, None)
             return []
-        answers = self.read_replies()
+        replies = self.read_replies()
         asked = frozenset[int]().union(*(one.by for one in poll.asked))
-        held = {node: answers[node].held.get(poll.id, b"") for node in asked & answers.keys()}
+        held = {node: replies[node].held.get(poll.id, b"") for node in asked & replies.keys()}
         if any(len(held.get(node, b"")) != len(poll.asked) for node in asked):
             return []
         if poll.first is None:
@@ -192,19 +192,19 @@ class TombstonePolls:
             return []
         self._publish_query((), members, None)
         known = members | self._members.gone()
-        if not all(answers[node].members <= known for node in asked):
+        if not all(replies[node].members <= known for node in asked):
             return []
-        return self._droppable(poll.asked, poll.first, held, unheard)
+        return self._droppable(poll.asked, poll.first, held, unacknowledged)
 
     def _droppable(
         self,
         asked: Sequence[UnacknowledgedTombstone],
         first: Mapping[int, bytes],
         second: Mapping[int, bytes],
-        unheard: Sequence[UnacknowledgedTombstone],
+        unacknowledged: Sequence[UnacknowledgedTombstone],
     ) -> list[UnacknowledgedTombstone]:
         """Return the unchanged tombstones that both rounds of replies allow dropping."""
-        waiting = {one.key: one for one in unheard}
+        waiting = {one.key: one for one in unacknowledged}
         free = []
         for at, one in enumerate(asked):
             if any(second[node][at] >= PathState.SOMETHING_ELSE for node in one.by):
@@ -255,11 +255,11 @@ class TombstonePolls:
 
 
 def can_poll(
-    unheard: frozenset[int], members: frozenset[int], answers: Mapping[int, TombstoneReplies]
+    unacknowledged: frozenset[int], members: frozenset[int], replies: Mapping[int, TombstoneReplies]
 ) -> bool:
     """Whether the replies of the members that have not acknowledged a tombstone count."""
-    knowing = members - unheard
-    return all(node in answers and answers[node].sources & knowing for node in unheard)
+    knowing = members - unacknowledged
+    return all(node in replies and replies[node].sources & knowing for node in unacknowledged)
 
 
 def _compare_with_tombstone(here: bytes | None, tombstone: bytes) -> PathState:
