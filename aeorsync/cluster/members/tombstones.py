@@ -148,32 +148,32 @@ class TombstoneCollector:
 
     def collect(self) -> ForgetReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
-        survey = self._plan()
-        if survey.is_retracted:
+        plan = self._plan()
+        if plan.is_retracted:
             _log.warning("this database was restored from an older copy", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
         may_publish = self._is_quiet() or not self._polls.read_replies()
-        if (survey.must_publish and may_publish) or survey.is_retracted:
-            self._publish_knowledge(survey.known)
-            survey = self._plan()
+        if (plan.must_publish and may_publish) or plan.is_retracted:
+            self._publish_knowledge(plan.known)
+            plan = self._plan()
         forgotten = 0
         while True:
-            if survey.droppable:
-                forgotten += self._repository.remove_tombstones(survey.droppable).result()
-            if len(survey.droppable) < BATCH:
-                polled = self._poll(survey)
-                return ForgetReport(forgotten + polled, survey.waiting - polled)
-            survey = self._plan()
+            if plan.droppable:
+                forgotten += self._repository.remove_tombstones(plan.droppable).result()
+            if len(plan.droppable) < BATCH:
+                polled = self._poll(plan)
+                return ForgetReport(forgotten + polled, plan.waiting - polled)
+            plan = self._plan()
 
-    def _poll(self, survey: ForgetPlan) -> int:
+    def _poll(self, plan: ForgetPlan) -> int:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.reply_to_queries()
         free = [
-            (one.key, one.entry) for one in self._polls.advance(survey.unheard, survey.members)
+            (one.key, one.entry) for one in self._polls.advance(plan.unheard, plan.members)
         ]
         if (
             abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
-            and not survey.unheard
+            and not plan.unheard
         ):
             self._polls.kept.clear()
             self._kept_since = self._wall.now_ms()
@@ -185,11 +185,11 @@ class TombstoneCollector:
         known = self._repository.known_versions()
         limit = self._repository.proven_time.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
-        unheard: list[UnacknowledgedTombstone] = []
+        pollable: list[UnacknowledgedTombstone] = []
         waiting = 0
         must_publish = False
         members = [m.node_id for m in self._members.all().values() if not m.is_removed]
-        everybody, answers = frozenset(members), self._polls.read_replies()
+        everybody, replies = frozenset(members), self._polls.read_replies()
         with self._repository.view() as view:
             acks = self._members.acks(view)
             ours = dict(acks[self._node].vector) if self._node in acks else None
@@ -215,13 +215,13 @@ class TombstoneCollector:
                     continue
                 waiting += 1
                 must_publish = must_publish or not knows_all_versions(ours or {}, entry)
-                if answers and len(unheard) < MAX_POLLED and key not in self._polls.kept:
+                if replies and len(pollable) < MAX_POLLED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(
                         node for node, vector in pairs if not knows_all_versions(vector, entry)
                     )
-                    if self._node not in by and can_poll(by, everybody, answers):
-                        unheard.append(UnacknowledgedTombstone(key, entry, by))
+                    if self._node not in by and can_poll(by, everybody, replies):
+                        pollable.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None
         must_publish = (must_publish or is_late) and can_publish and self._node in members
         return ForgetPlan(
@@ -230,7 +230,7 @@ class TombstoneCollector:
             is_retracted and can_publish,
             droppable,
             waiting,
-            unheard,
+            pollable,
             everybody,
         )
 
