@@ -84,12 +84,12 @@ class Report(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} rejected, first {first.path}: {first.text}"
 
-    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, told: int) -> "Report":
+    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int) -> "Report":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
-            told=self.told + told,
-            skipped=self.skipped + told - len(complete.new_entries) - len(complete.problems),
+            told=self.told + entries_sent,
+            skipped=self.skipped + entries_sent - len(complete.new_entries) - len(complete.problems),
             changed=self.changed + applied.changed,
             files=self.files + applied.files,
             conflicts=self.conflicts + applied.conflicts,
@@ -273,17 +273,17 @@ async def fetch(
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
-async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
+async def apply(context: PeerContext, new_entries: list[IncomingEntry]) -> MergeCounts:
     """Merge entries whose files are here into this node's tree; durable on return."""
-    if not news:
+    if not new_entries:
         return MergeCounts(changed=0, conflicts=0)
-    items = [(item.key, item.entry) for item in news]
+    items = [(item.key, item.entry) for item in new_entries]
     applied = await blocking.await_result(
         context.repository.merge_peer_entries(items, context.link.peer_id)
     )
     # The same commit may have brought a policy by which files that were left out belong here.
     placement = context.repository.placement
-    left_out = [item.key for item in news if item.elsewhere]
+    left_out = [item.key for item in new_entries if item.elsewhere]
     if left_out and await blocking.run(lambda: [*filter(placement.is_placed_here, left_out)]):
         await blocking.await_result(
             context.repository.commit(lambda _: placement.mark_content_missing())
