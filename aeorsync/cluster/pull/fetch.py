@@ -170,10 +170,10 @@ class SpaceCheck:
 
         Returns whether any file was rejected, in which case a retry without it may succeed.
         """
-        given_up = {c for c in contents if c not in self._ours and self._space_needed(c)}
-        self._refused |= given_up
+        incomplete = {c for c in contents if c not in self._ours and self._space_needed(c)}
+        self._refused |= incomplete
         self._repository.store.release_chunks(wanted)
-        return bool(given_up)
+        return bool(incomplete)
 
     def _space_needed(self, content: Content) -> int:
         lacking, are_pieces = self._repository.chunks_to_fetch([content])
