@@ -67,68 +67,68 @@ class FileHashes:
         coming = sum(size for name, size in found if name in wanted)
         if coming * 2 <= content.size:
             return
-        track = _HashState(content, [name for name, _ in found])
-        self._tracks.append(track)
-        for name in dict.fromkeys(track.names):
-            self._by_chunk.setdefault(name, []).append(track)
+        state = _HashState(content, [name for name, _ in found])
+        self._tracks.append(state)
+        for name in dict.fromkeys(state.names):
+            self._by_chunk.setdefault(name, []).append(state)
 
     def add_chunk(self, name: bytes, plain: Buffer) -> None:
         """Add a verified and stored chunk to all files that contain it."""
-        for track in self._by_chunk.get(name, ()):
+        for state in self._by_chunk.get(name, ()):
             with self._lock:
-                is_next = track.at < len(track.names) and track.names[track.at] == name
+                is_next = state.at < len(state.names) and state.names[state.at] == name
                 if is_next or self._held + len(plain) <= MAX_BUFFERED:
-                    track.waiting[name] = plain
+                    state.waiting[name] = plain
                     self._held += len(plain)
                 else:
-                    track.left_out.add(name)
+                    state.left_out.add(name)
 
     def advance(self) -> None:
         """Hash all chunks that are next in order, except in files that another thread hashes."""
-        for track in self._tracks:
-            if track.waiting and track.lock.acquire(blocking=False):
+        for state in self._tracks:
+            if state.waiting and state.lock.acquire(blocking=False):
                 try:
-                    self._hash_ready_chunks(track)
+                    self._hash_ready_chunks(state)
                 except CorruptError:
-                    track.at = -1  # damaged since; reading the whole file finds out where
+                    state.at = -1  # damaged since; reading the whole file finds out where
                     with self._lock:
-                        self._held -= sum(map(len, track.waiting.values()))
-                        track.waiting.clear()
+                        self._held -= sum(map(len, state.waiting.values()))
+                        state.waiting.clear()
                 finally:
-                    track.lock.release()
+                    state.lock.release()
 
     def verified_files(self) -> list[Content]:
         """Hash the rest of all files; return those that match their content hashes."""
         self.advance()
-        return [track.content for track in self._tracks if self._is_verified(track)]
+        return [state.content for state in self._tracks if self._is_verified(state)]
 
-    def _is_verified(self, track: _HashState) -> bool:
-        if not track.at > 0:
+    def _is_verified(self, state: _HashState) -> bool:
+        if not state.at > 0:
             return False
-        with track.lock:
+        with state.lock:
             try:
-                if track.at < len(track.names):
-                    for data in self._repository.read(track.content, track.size):
-                        track.hasher.update(data)
-                        track.size += len(data)
+                if state.at < len(state.names):
+                    for data in self._repository.read(state.content, state.size):
+                        state.hasher.update(data)
+                        state.size += len(data)
             except CorruptError:
                 return False
-            is_whole = track.size == track.content.size
-            return is_whole and track.hasher.digest() == track.content.hash
+            is_whole = state.size == state.content.size
+            return is_whole and state.hasher.digest() == state.content.hash
 
-    def _hash_ready_chunks(self, track: _HashState) -> None:
-        while 0 <= track.at < len(track.names):
-            name = track.names[track.at]
-            plain = track.waiting.get(name)
+    def _hash_ready_chunks(self, state: _HashState) -> None:
+        while 0 <= state.at < len(state.names):
+            name = state.names[state.at]
+            plain = state.waiting.get(name)
             if plain is None:
-                if name not in track.left_out:
+                if name not in state.left_out:
                     return
                 plain = self._repository.plain_chunk(name)
-            track.hasher.update(plain)
-            track.size += len(plain)
+            state.hasher.update(plain)
+            state.size += len(plain)
             with self._lock:
-                track.at += 1
-                if track.waiting.pop(name, None) is not None:
+                state.at += 1
+                if state.waiting.pop(name, None) is not None:
                     self._held -= len(plain)
                     # If the file contains the chunk again, it is read back from the store.
-                    track.left_out.add(name)
+                    state.left_out.add(name)
