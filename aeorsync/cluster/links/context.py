@@ -36,7 +36,7 @@ class LinkContext:
     commits: Bus[Committed] | None = None
     roster: Roster | None = None  # None to record no members
     absence: Absence | None = None  # None to skip the check
-    shut_out: RejectionState | None = None
+    rejection: RejectionState | None = None
     # Seconds after which a peer is asked again for its knowledge vector.
     knowledge_s: float = 3600.0
     defaults: LinkDefaults = field(default_factory=LinkDefaults)

@@ -118,8 +118,8 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
             await _connect(link, versionless)
         except AeorError as error:
             link.handle_disconnect(error)
-            if link.context.shut_out is not None:
-                await link.context.shut_out.record_error(link.record.peer_id, error)
+            if link.context.rejection is not None:
+                await link.context.rejection.record_error(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
             link.handle_disconnect(
@@ -180,8 +180,8 @@ class NodeSession:
         link, absence = self._link, self._context.absence
         try:
             reason = await self._compare_clocks()
-            if self._context.shut_out is not None:
-                self._context.shut_out.accept(link.record.peer_id)
+            if self._context.rejection is not None:
+                self._context.rejection.accept(link.record.peer_id)
             if absence is not None:
                 # This check precedes any transfer, even if a user has forced the connection to be
                 # active.
