@@ -38,7 +38,7 @@ class LinkContext:
     absence: Absence | None = None  # None to skip the check
     rejection: RejectionState | None = None
     # Seconds after which a peer is asked again for its knowledge vector.
-    knowledge_s: float = 3600.0
+    knowledge_interval_s: float = 3600.0
     defaults: LinkDefaults = field(default_factory=LinkDefaults)
     rights: WriteRights = WRITES_ALL
     # Returns the acknowledgement to send after a cycle; None to send none. `Guarantees` sets this

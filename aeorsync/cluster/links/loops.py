@@ -219,7 +219,7 @@ class PushLoop:
         if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
         if is_whole and peer.asks_knowledge:
-            self._knowledge_due_at = asyncio.get_running_loop().time() + self._context.knowledge_s
+            self._knowledge_due_at = asyncio.get_running_loop().time() + self._context.knowledge_interval_s
         if is_whole:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial

@@ -374,7 +374,7 @@ class NodeSession:
         if ahead is None and not report.is_partial:
             self._wants_echo = False
             if asks_knowledge:
-                self._asks_at = asyncio.get_running_loop().time() + context.knowledge_s
+                self._asks_at = asyncio.get_running_loop().time() + context.knowledge_interval_s
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             acknowledgement = await context.acknowledge(peer.link, report)
             acknowledgement = msgspec.structs.replace(acknowledgement, hears=sorted(context.direct_sources()))
