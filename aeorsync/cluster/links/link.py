@@ -77,8 +77,8 @@ class Link:
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.changes_reported = asyncio.Event()
         # Cleared when the connection is lost, set when a cycle succeeds.
-        self.worked = asyncio.Event()
-        self.worked.set()
+        self.is_working = asyncio.Event()
+        self.is_working.set()
         self.context = context
         self.throttle = Throttle(self._bandwidth_limit * 1000)
         self._claim = claim
@@ -234,7 +234,7 @@ class Link:
         """
         self.failures += 1
         self.may_be_https = isinstance(error, PlainError)
-        self.worked.clear()
+        self.is_working.clear()
         self.is_forced = False
         self.step(ConnectionEvent.LOST, error.message)
         if not is_ours:
@@ -274,7 +274,7 @@ class Link:
             if not self.record.pulls:
                 timer.postpone()
                 waiters.fail(ConflictError("this peer connection only pushes; nothing was pulled"))
-                self.worked.set()
+                self.is_working.set()
                 continue
             if not (auto_sync or waiters):
                 timer.postpone()
@@ -339,7 +339,7 @@ class Link:
 
     def _reset_backoff(self) -> None:
         self.failures = 0
-        self.worked.set()
+        self.is_working.set()
 
     def _note_presence(self) -> None:
         """Log and publish a change in the peer's presence."""

@@ -346,7 +346,7 @@ class NodeSession:
 
         After a failure, wait for a successful cycle first: the peer's attempt would fail as well.
         """
-        await self._link.worked.wait()
+        await self._link.is_working.wait()
         with suppress(AeorError):
             reply = await self._remote.wake(self._context.node_id)
             if reply.linked:
