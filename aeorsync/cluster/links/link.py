@@ -82,7 +82,7 @@ class Link:
         self.context = context
         self.throttle = Throttle(self._bandwidth_limit * 1000)
         self._claim = claim
-        self._book = LinkStore(context.repository)
+        self._store = LinkStore(context.repository)
         self._ahead: str | None = None
         self._is_stopped = False
         self._hurry = asyncio.Event()
@@ -158,7 +158,7 @@ class Link:
         """Change fields of the record; durable on return. On an error nothing is changed."""
         async with self._record_lock:
             record = msgspec.structs.replace(self.record, **changes)
-            await blocking.run(self._book.save, record)
+            await blocking.run(self._store.save, record)
             self.record = record
             self._ahead = None
             self.throttle.set_rate(self._bandwidth_limit * 1000)
