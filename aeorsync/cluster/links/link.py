@@ -83,7 +83,7 @@ class Link:
         self.throttle = Throttle(self._bandwidth_limit * 1000)
         self._claim = claim
         self._store = LinkStore(context.repository)
-        self._ahead: str | None = None
+        self._partial_cursor: str | None = None
         self._is_stopped = False
         self._hurry = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
@@ -160,7 +160,7 @@ class Link:
             record = msgspec.structs.replace(self.record, **changes)
             await blocking.run(self._store.save, record)
             self.record = record
-            self._ahead = None
+            self._partial_cursor = None
             self.throttle.set_rate(self._bandwidth_limit * 1000)
         if self.context.roster is not None:
             self.context.roster.notify_changed()
@@ -260,7 +260,7 @@ class Link:
 
         ``pull_records`` is called instead if automatic sync is off and no caller is waiting.
         """
-        self._ahead = None
+        self._partial_cursor = None
         auto_sync = self.context.defaults.auto_sync
         timer = FullPullTimer(
             self.context.repository,
@@ -286,7 +286,7 @@ class Link:
             try:
                 # Files that a partial cycle left out are requested again only when a full pull is
                 # due, since that reads everything from the recorded cursor on.
-                ahead = None if is_due or waiters else self._ahead
+                ahead = None if is_due or waiters else self._partial_cursor
                 report = await self._run(cycle, ahead)
                 if ahead is None and timer.note_pull(self.record, report, is_due=is_due):
                     self.repairs.report_mismatch()
@@ -329,7 +329,7 @@ class Link:
         self.status.record_space_needed(self.record, report.awaited, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
-        self._ahead = report.reached if is_behind and record is self.record else None
+        self._partial_cursor = report.reached if is_behind and record is self.record else None
         if report.problem_summary is not None:
             self.status.note_failure(report.problem_summary)
         elif ahead is None:
