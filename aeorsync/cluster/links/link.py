@@ -85,7 +85,7 @@ class Link:
         self._store = LinkStore(context.repository)
         self._partial_cursor: str | None = None
         self._is_stopped = False
-        self._hurry = asyncio.Event()
+        self._retry_requested = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
         self._record_lock = asyncio.Lock()
 
@@ -133,7 +133,7 @@ class Link:
         would keep waking each other, and neither would ever back off.
         """
         self.changes_reported.set()
-        self._hurry.set()
+        self._retry_requested.set()
 
     def retry_now(self) -> None:
         """Retry immediately and reset the backoff, because a user is waiting."""
@@ -196,7 +196,7 @@ class Link:
 
     def note_attempt(self) -> None:
         """Record that a connection begins; a `wake` from here on shortens the next pause."""
-        self._hurry.clear()
+        self._retry_requested.clear()
         self.status.note_attempt()
 
     def step(self, event: ConnectionEvent, reason: str | None = None) -> None:
@@ -250,8 +250,8 @@ class Link:
         await asyncio.sleep(floor := min(MIN_RETRY_S, seconds))
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds - floor):
-                await self._hurry.wait()
-        self._hurry.clear()
+                await self._retry_requested.wait()
+        self._retry_requested.clear()
 
     # Pulling
 
