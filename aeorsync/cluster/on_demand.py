@@ -77,7 +77,7 @@ async def run_cycles(
     inactive = [link for link in eligible if not link.is_active]
     forced = [link for link in inactive if force_activate and link.record.enabled]
     for link in forced:
-        link.force()
+        link.force_active()
     selected = [link for link in eligible if link.is_active or link in forced]
     results = await asyncio.gather(*(_run_sync_cycle(link, is_push=is_push) for link in selected))
     skipped = [link for link in links if link not in selected]

@@ -140,7 +140,7 @@ class Link:
         self._reset_backoff()
         self.wake()
 
-    def force(self) -> None:
+    def force_active(self) -> None:
         """Activate the link as soon as the peer answers, even if the clocks do not agree."""
         self.is_forced = True
         self.retry_now()

@@ -191,7 +191,7 @@ async def test_force_overrides_clock_skew_temporarily_and_is_reported(
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().samples)
         assert not link.peer_state().forced
-        link.force()
+        link.force_active()
         await settled(link, peer)
         for _ in range(2):
             await beat(peer)
@@ -214,7 +214,7 @@ async def test_force_is_not_reported_when_the_peer_clock_is_correct(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
-        link.force()
+        link.force_active()
         await until(lambda: link.is_active)
         assert not link.peer_state().forced
 
