@@ -194,7 +194,7 @@ class Link:
 
     # Called by the connection
 
-    def note_attempt(self) -> None:
+    def record_connection_attempt(self) -> None:
         """Record that a connection begins; a `wake` from here on shortens the next pause."""
         self._retry_requested.clear()
         self.status.note_attempt()

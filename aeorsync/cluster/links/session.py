@@ -109,7 +109,7 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
     mark = await blocking.run(LinkStore(link.context.repository).cursor, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
-        link.note_attempt()
+        link.record_connection_attempt()
         try:
             if link.failures:
                 address = await find(link.record)
