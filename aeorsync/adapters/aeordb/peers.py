@@ -115,7 +115,7 @@ class AeordbSession:
             AeorError: Anything else that ends the connection.
         """
         self._link.changes_reported.set()
-        await self._link.pull(self._pull, self._check_health)
+        await self._link.run_pull_loop(self._pull, self._check_health)
 
     async def _check_health(self) -> None:
         if not self._link.apply_clock_check(await self.unsettled()):

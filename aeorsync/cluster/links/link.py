@@ -1,7 +1,7 @@
 """One link to a peer: its stored record, its state, and its pull loop.
 
 `cluster.links.session` connects the link and passes the connection to a session, which implements
-the peer's protocol. The session calls `Link.pull`, which decides when a pull cycle runs:
+the peer's protocol. The session calls `Link.run_pull_loop`, which decides when a pull cycle runs:
 
 - The first change notification of a burst starts a cycle immediately.
 - A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
@@ -255,7 +255,7 @@ class Link:
 
     # Pulling
 
-    async def pull(self, cycle: Cycle, pull_records: Callable[[], Awaitable[None]]) -> None:
+    async def run_pull_loop(self, cycle: Cycle, pull_records: Callable[[], Awaitable[None]]) -> None:
         """Run a cycle on each notification, interval and user request, until a cycle fails.
 
         ``pull_records`` is called instead if automatic sync is off and no caller is waiting.

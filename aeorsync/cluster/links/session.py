@@ -202,7 +202,7 @@ class NodeSession:
             await task_group(
                 self._listen(),
                 self._relay(),
-                link.pull(self._pull, self._pull_records),
+                link.run_pull_loop(self._pull, self._pull_records),
                 self._probe_clock_loop(),
                 self._announce_online(),
                 link.pusher.run(self._push_context),
@@ -353,7 +353,7 @@ class NodeSession:
                 self._link.pusher.note_pull()
 
     async def _pull(self, ahead: str | None) -> Report:
-        """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `Link.pull`."""
+        """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `Link.run_pull_loop`."""
         context, record = self._context, self._link.record
         if context.roster is not None:
             await context.roster.admit(record.peer_id)
