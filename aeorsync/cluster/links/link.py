@@ -287,7 +287,7 @@ class Link:
                 # Files that a partial cycle left out are requested again only when a full pull is
                 # due, since that reads everything from the recorded cursor on.
                 ahead = None if is_due or waiters else self._partial_cursor
-                report = await self._run(cycle, ahead)
+                report = await self._run_pull_cycle(cycle, ahead)
                 if ahead is None and timer.note_pull(self.record, report, is_due=is_due):
                     self.repairs.report_mismatch()
             except StoppedError as error:
@@ -315,7 +315,7 @@ class Link:
             if is_due or self._waiters or not self._is_stopped:
                 return is_due
 
-    async def _run(self, cycle: Cycle, ahead: str | None) -> Report:
+    async def _run_pull_cycle(self, cycle: Cycle, ahead: str | None) -> Report:
         self.status.note_attempt()
         record = self.record
         self._is_stopped = False
