@@ -65,7 +65,7 @@ class Link:
         """``claim`` raises ConflictError if the responding node is not valid for this link."""
         self.record = record
         self.status = LinkStatus(context.wall, is_paused=not record.enabled)
-        self.presence = PeerPresence(context.defaults.detector, self._note_presence)
+        self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
         self.pusher = PushLoop(context)
         self.repairs = RepairLoop(self.status.note_failure, auto_sync=context.defaults.auto_sync)
         # The adapter's state for a connected versionless peer (`cluster.links.versionless`); None
@@ -341,7 +341,7 @@ class Link:
         self.failures = 0
         self.is_working.set()
 
-    def _note_presence(self) -> None:
+    def _on_presence_change(self) -> None:
         """Log and publish a change in the peer's presence."""
         _log.info(
             "peer",
