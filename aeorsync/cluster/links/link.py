@@ -288,7 +288,7 @@ class Link:
                 # due, since that reads everything from the recorded cursor on.
                 ahead = None if is_due or waiters else self._partial_cursor
                 report = await self._run_pull_cycle(cycle, ahead)
-                if ahead is None and timer.note_pull(self.record, report, is_due=is_due):
+                if ahead is None and timer.record_full_pull(self.record, report, is_due=is_due):
                     self.repairs.report_mismatch()
             except StoppedError as error:
                 waiters.fail(error)
@@ -404,7 +404,7 @@ class FullPullTimer:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
-    def note_pull(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
+    def record_full_pull(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
         """Record the result of a full pull; return whether the trees must be compared.
 
         A comparison is needed if the roots differ although neither changed for a whole interval
