@@ -92,7 +92,7 @@ class PushLoop:
         self._due_at = 0.0
         self._knowledge_due_at = 0.0
         self._ahead: tuple[LinkRecord, str] | None = None
-        self._news = asyncio.Event()
+        self._push_requested = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
 
     async def wait_for_push(self) -> Report:
@@ -101,7 +101,7 @@ class PushLoop:
         AeorError if the cycle fails, or the connection is lost.
         """
         waiter = self._waiters.add()
-        self._news.set()
+        self._push_requested.set()
         return await waiter
 
     @property
@@ -145,16 +145,16 @@ class PushLoop:
                 continue  # the next scheduled push includes these changes
             link = make_context().link
             if has_relevant_changes(batch, link.peer_id, scope_of_all([link])):
-                self._news.set()
+                self._push_requested.set()
 
     async def _schedule_pushes(self, make_context: ContextFactory) -> None:
         loop = asyncio.get_running_loop()
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(self._due_at):
-                    await self._news.wait()
+                    await self._push_requested.wait()
             await asyncio.sleep(DEBOUNCE_S)
-            self._news.clear()
+            self._push_requested.clear()
             is_due = loop.time() >= self._due_at
             may_push = self._context.defaults.auto_sync and make_context().link.pushes
             if not (self._waiters or may_push):
