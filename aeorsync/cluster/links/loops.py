@@ -91,7 +91,7 @@ class PushLoop:
         self._failures = 0
         self._due_at = 0.0
         self._knowledge_due_at = 0.0
-        self._ahead: tuple[LinkRecord, str] | None = None
+        self._partial_position: tuple[LinkRecord, str] | None = None
         self._push_requested = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
 
@@ -127,7 +127,7 @@ class PushLoop:
 
     async def run(self, make_context: ContextFactory) -> None:
         """Push for as long as the connection lasts."""
-        self._is_idle, self._is_pushing, self._ahead = True, False, None
+        self._is_idle, self._is_pushing, self._partial_position = True, False, None
         # The peer may have been restored from a backup that is older than its last receipt. One
         # complete push per connection therefore also offers the changes that came from the peer.
         self._offers_echo = True
@@ -210,7 +210,7 @@ class PushLoop:
 
     def _mark(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the link's record changed since."""
-        link, cursor = self._ahead or (None, None)
+        link, cursor = self._partial_position or (None, None)
         return cursor if link is peer.link else None
 
     def _record_result(self, peer: PeerContext, pushed: PushReport, *, is_whole: bool) -> None:
@@ -224,7 +224,7 @@ class PushLoop:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial
         has_mark = is_behind and pushed.reached is not None
-        self._ahead = (peer.link, pushed.reached) if has_mark and pushed.reached else None
+        self._partial_position = (peer.link, pushed.reached) if has_mark and pushed.reached else None
         if pushed.problem_summary is not None or is_whole:
             self.error = pushed.problem_summary
         if is_whole and not self._is_idle and self.error is None:
