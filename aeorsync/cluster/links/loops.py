@@ -114,7 +114,7 @@ class PushLoop:
         """Whether the peer has recently pulled from this node."""
         return asyncio.get_running_loop().time() < self._pulls_until
 
-    def note_pull(self) -> None:
+    def record_peer_pull(self) -> None:
         """Postpone the next push until the peer has had time to pull again."""
         now = asyncio.get_running_loop().time()
         self._pulls_until = now + self._context.sync_interval_s + GRACE_S

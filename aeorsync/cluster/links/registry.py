@@ -133,7 +133,7 @@ class LinkRegistry:
     def note_pull(self, node_id: int) -> None:
         """Record that a node pulls from this one by itself, so that nothing has to be pushed."""
         if link := self.by_node_id(node_id):
-            link.pusher.note_pull()
+            link.pusher.record_peer_pull()
 
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""

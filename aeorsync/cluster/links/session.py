@@ -350,7 +350,7 @@ class NodeSession:
         with suppress(AeorError):
             reply = await self._remote.wake(self._context.node_id)
             if reply.linked:
-                self._link.pusher.note_pull()
+                self._link.pusher.record_peer_pull()
 
     async def _pull(self, ahead: str | None) -> Report:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `Link.run_pull_loop`."""

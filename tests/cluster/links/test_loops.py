@@ -92,7 +92,7 @@ async def test_peer_that_pulled_recently_gets_no_offer(
     async with pushing(ours, peer, interval=0.3) as link:
         times = [time.monotonic()]
         for i in range(20):
-            link.pusher.note_pull()
+            link.pusher.record_peer_pull()
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.02)
             times.append(time.monotonic())

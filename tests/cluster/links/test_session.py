@@ -232,7 +232,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
         await settled(link, peer)
         # A peer that cannot connect to this node relies on the probes as heartbeats.
         assert await probes(4) == 4
-        link.pusher.note_pull()
+        link.pusher.record_peer_pull()
         assert await probes(8) == 2
         peer.status["/sync/clock"] = BUSY
         assert await probes(4) == 1
