@@ -170,7 +170,7 @@ class PushLoop:
             if not peer.link.pushes:
                 raise ConflictError("this peer connection only pulls; nothing was pushed")  # noqa: TRY301
             # Changes that the peer rejected are offered again only after the sync interval.
-            ahead = None if is_due or waiters else self._mark(peer)
+            ahead = None if is_due or waiters else self._partial_cursor(peer)
             if self._context.roster is not None:
                 await self._context.roster.admit(peer.link.peer_id)
             now = asyncio.get_running_loop().time()
@@ -208,7 +208,7 @@ class PushLoop:
             finally:
                 waiters.set_result(pushed)
 
-    def _mark(self, peer: PeerContext) -> str | None:
+    def _partial_cursor(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the link's record changed since."""
         link, cursor = self._partial_position or (None, None)
         return cursor if link is peer.link else None
