@@ -191,7 +191,7 @@ class PushLoop:
             )
         except AeorError as error:
             waiters.fail(error)
-            self._note_failure(peer, error)
+            self._record_failure(peer, error)
         except BaseException as error:
             waiters.fail(error)
             raise
@@ -238,7 +238,7 @@ class PushLoop:
                 why=pushed.problem_summary,
             )
 
-    def _note_failure(self, peer: PeerContext, error: AeorError) -> None:
+    def _record_failure(self, peer: PeerContext, error: AeorError) -> None:
         self._failures += 1
         self._is_idle = True
         wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
