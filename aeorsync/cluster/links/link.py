@@ -241,7 +241,7 @@ class Link:
             self.status.note_failure(error.message)
         self._waiters.take().fail(error)
         self.pusher.fail_waiters(error)
-        self.repairs.fail(error)
+        self.repairs.fail_waiters(error)
         if isinstance(error, CorruptError):
             self.repairs.report_mismatch()
 

@@ -284,7 +284,7 @@ class RepairLoop:
         self._requested.set()
         return await waiter
 
-    def fail(self, error: BaseException) -> None:
+    def fail_waiters(self, error: BaseException) -> None:
         """Fail the callers of `wait_for_repair`, because the connection is lost."""
         self._waiters.take().fail(error)
 
