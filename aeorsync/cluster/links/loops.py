@@ -295,7 +295,7 @@ class RepairLoop:
         while True:
             await self._until_due(self._began)
             self._ran_at = asyncio.get_running_loop().time()
-            request, current = self._take(), make_context()
+            request, current = self._take_request(), make_context()
             if not (self._auto_sync or request.waiters or request.has_mismatch):
                 continue
             if not current.link.pulls:
@@ -304,7 +304,7 @@ class RepairLoop:
             elif not (request.is_routine and current.link.is_filtered):
                 await self._serve(request, current)
 
-    def _take(self) -> "_RepairRequest":
+    def _take_request(self) -> "_RepairRequest":
         request = _RepairRequest(self._has_mismatch, self._peer_asks, self._waiters.take())
         self._has_mismatch = self._peer_asks = False
         return request
