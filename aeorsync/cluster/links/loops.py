@@ -302,14 +302,14 @@ class RepairLoop:
                 text = "this peer connection only pushes; nothing was repaired"
                 request.waiters.fail(ConflictError(text))
             elif not (request.is_routine and current.link.is_filtered):
-                await self._serve(request, current)
+                await self._run_requested_repair(request, current)
 
     def _take_request(self) -> "_RepairRequest":
         request = _RepairRequest(self._has_mismatch, self._peer_asks, self._waiters.take())
         self._has_mismatch = self._peer_asks = False
         return request
 
-    async def _serve(self, request: "_RepairRequest", peer: PeerContext) -> None:
+    async def _run_requested_repair(self, request: "_RepairRequest", peer: PeerContext) -> None:
         """Run one repair; if it fails, its reasons are kept for the next run."""
         is_gentle = not request.waiters
         # A repair that the peer requested must not request one in return. Two nodes that cannot
