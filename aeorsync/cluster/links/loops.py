@@ -293,7 +293,7 @@ class RepairLoop:
         if self._began is None:
             self._began = asyncio.get_running_loop().time()
         while True:
-            await self._until_due(self._began)
+            await self._wait_until_due(self._began)
             self._ran_at = asyncio.get_running_loop().time()
             request, current = self._take_request(), make_context()
             if not (self._auto_sync or request.waiters or request.has_mismatch):
@@ -342,7 +342,7 @@ class RepairLoop:
             self._note_failure(report.pulled.problem_summary)
         request.waiters.set_result(report)
 
-    async def _until_due(self, began: float) -> None:
+    async def _wait_until_due(self, began: float) -> None:
         while (seconds := self._due_in_s(began)) > 0:
             self._requested.clear()
             with suppress(TimeoutError):
