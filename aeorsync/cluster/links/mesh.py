@@ -74,7 +74,7 @@ class Mesh:
         self._roster = roster
         self._leaving = leaving
         self._searches: dict[int, _MemberSearch] = {}
-        self._greeted: set[int] = set()
+        self._recent_callers: set[int] = set()
         self._revoked: set[int] = set()
         self._alone_since: float | None = None
 
@@ -96,7 +96,7 @@ class Mesh:
     def note_incoming_link(self, node_id: int) -> None:
         """Record that a node has a link to this node, and so is probably reachable."""
         if self._links.by_node_id(node_id) is None:
-            self._greeted.add(node_id)
+            self._recent_callers.add(node_id)
             self._roster.notify_changed()
 
     def _disconnect_revoked(self) -> None:
@@ -149,7 +149,7 @@ class Mesh:
         )
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
-        callers, self._greeted = self._greeted, set()
+        callers, self._recent_callers = self._recent_callers, set()
         await self._allow_relinking(callers)
         wanted = await self._roster.linkable(
             node_id
