@@ -387,7 +387,7 @@ class Member:
         """
         if address is not None:
             self.links.discovery.remember_address(node_id, address)
-        self.mesh.note_incoming_link(node_id)
+        self.mesh.record_incoming_connection(node_id)
         for link in self.links.all.values():
             if link.record.node_id in {None, node_id}:
                 link.wake()

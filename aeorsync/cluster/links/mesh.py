@@ -93,7 +93,7 @@ class Mesh:
                 async with asyncio.timeout(pause):
                     await self._roster.changed()
 
-    def note_incoming_link(self, node_id: int) -> None:
+    def record_incoming_connection(self, node_id: int) -> None:
         """Record that a node has a link to this node, and so is probably reachable."""
         if self._links.by_node_id(node_id) is None:
             self._recent_callers.add(node_id)
