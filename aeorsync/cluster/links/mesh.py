@@ -144,7 +144,7 @@ class Mesh:
         part = (
             set() if own.topology is Topology.EXPLICIT else await self._roster.unfiltered_group()
         )
-        await self._drop(
+        await self._remove_mesh_connections(
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )
         if own.topology is not Topology.MESH:
@@ -194,7 +194,7 @@ class Mesh:
         self._alone_since = self._alone_since or now
         return now < self._alone_since + ALONE_S
 
-    async def _drop(self, node_ids: Iterable[int]) -> None:
+    async def _remove_mesh_connections(self, node_ids: Iterable[int]) -> None:
         """Remove the links to some nodes, if the mesh made them."""
         for node_id in node_ids:
             link, facts = self._links.by_node_id(node_id), self._roster.facts
