@@ -150,7 +150,7 @@ class Mesh:
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         callers, self._recent_callers = self._recent_callers, set()
-        await self._allow_relinking(callers)
+        await self._allow_reconnecting(callers)
         wanted = await self._roster.linkable(
             node_id
             for node_id in members.keys() & facts.keys()
@@ -204,7 +204,7 @@ class Mesh:
                 facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
-    async def _allow_relinking(self, callers: set[int]) -> None:
+    async def _allow_reconnecting(self, callers: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""
         parted = await blocking.run(self._roster.parted.all)
         for node_id in callers:
