@@ -156,7 +156,7 @@ class Mesh:
             for node_id in members.keys() & facts.keys()
             if facts[node_id].topology is Topology.MESH and self._links.by_node_id(node_id) is None
         )
-        return await self._link_due_members(wanted, callers, len(members))
+        return await self._connect_due_members(wanted, callers, len(members))
 
     async def _publish_topology(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Publish this node's manually added links, and whether its first sync is done."""
@@ -213,7 +213,7 @@ class Mesh:
 
     # Members without a link
 
-    async def _link_due_members(self, wanted: set[int], callers: set[int], members: int) -> float:
+    async def _connect_due_members(self, wanted: set[int], callers: set[int], members: int) -> float:
         """Try to link to the members that are due; return the seconds until the next is due."""
         now = asyncio.get_running_loop().time()
         spread = SPREAD_S * members * self._context.jitter()
