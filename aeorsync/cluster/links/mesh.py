@@ -228,11 +228,11 @@ class Mesh:
         due = [node_id for node_id in due if self._searches[node_id].due_at <= now][
             :_MAX_CONCURRENT
         ]
-        await asyncio.gather(*map(self._try_link, due))
+        await asyncio.gather(*map(self._try_connect, due))
         ahead = [search.due_at for search in self._searches.values()]
         return min(IDLE_S, max(0.0, min(ahead, default=now + IDLE_S) - now))
 
-    async def _try_link(self, node_id: int) -> None:
+    async def _try_connect(self, node_id: int) -> None:
         """Link to a member if it responds at any known address."""
         search = self._searches[node_id]
         with suppress(AeorError):
