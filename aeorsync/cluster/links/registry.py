@@ -89,7 +89,7 @@ class LinkRegistry:
         context.direct_sources = self.direct_sources
         self._roster = roster
         self._versionless = versionless
-        self._book = LinkStore(context.repository)
+        self._store = LinkStore(context.repository)
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
         self._met: dict[str, int] = {}
@@ -99,7 +99,7 @@ class LinkRegistry:
         """Run the stored links, and from now on those that are added."""
         async with self._lock:
             self._supervisor = supervisor
-            for record in await blocking.run(self._book.links):
+            for record in await blocking.run(self._store.links):
                 if record.id not in self.all:
                     self._make(record)
             for link in self.all.values():
@@ -327,7 +327,7 @@ class LinkRegistry:
             added_at=self._context.wall.now_ms(),
         )
         record = msgspec.structs.replace(record, **changes)
-        await blocking.run(self._book.save, record)
+        await blocking.run(self._store.save, record)
         link = self._make(record)
         self._run(link)
         return link.peer_state()
@@ -349,7 +349,7 @@ class LinkRegistry:
 
     async def _remove(self, link: Link) -> None:
         await self._stop(link)
-        await blocking.run(self._book.remove, link.record)
+        await blocking.run(self._store.remove, link.record)
         await self._versionless.forget(link.record.id)
         del self.all[link.record.id]
         if link.record.node_id is not None:  # in case the link is added again
