@@ -92,7 +92,7 @@ class LinkRegistry:
         self._store = LinkStore(context.repository)
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
-        self._met: dict[str, int] = {}
+        self._unexpected_responders: dict[str, int] = {}
         self._has_met = asyncio.Event()
 
     async def start(self, supervisor: Supervisor) -> None:
@@ -226,7 +226,7 @@ class LinkRegistry:
         new addresses.
         """
         if not await self._accepts_node(link, node_id):
-            self._met[link.record.address] = node_id
+            self._unexpected_responders[link.record.address] = node_id
             self._has_met.set()
             raise ConflictError(self._describe_responder(node_id, link.record.address))
 
@@ -263,8 +263,8 @@ class LinkRegistry:
         while True:
             await self._has_met.wait()
             self._has_met.clear()
-            while self._met:
-                address, node_id = self._met.popitem()
+            while self._unexpected_responders:
+                address, node_id = self._unexpected_responders.popitem()
                 try:
                     await self._move_to(address, node_id)
                 except AeorError as error:
