@@ -93,7 +93,7 @@ class LinkRegistry:
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
         self._unexpected_responders: dict[str, int] = {}
-        self._has_met = asyncio.Event()
+        self._has_unexpected_responder = asyncio.Event()
 
     async def start(self, supervisor: Supervisor) -> None:
         """Run the stored links, and from now on those that are added."""
@@ -227,7 +227,7 @@ class LinkRegistry:
         """
         if not await self._accepts_node(link, node_id):
             self._unexpected_responders[link.record.address] = node_id
-            self._has_met.set()
+            self._has_unexpected_responder.set()
             raise ConflictError(self._describe_responder(node_id, link.record.address))
 
     async def _accepts_node(self, link: Link, node_id: int) -> bool:
@@ -261,8 +261,8 @@ class LinkRegistry:
     async def _follow_address_changes(self) -> None:
         """Move links to the addresses where `claim` found their nodes; runs until cancelled."""
         while True:
-            await self._has_met.wait()
-            self._has_met.clear()
+            await self._has_unexpected_responder.wait()
+            self._has_unexpected_responder.clear()
             while self._unexpected_responders:
                 address, node_id = self._unexpected_responders.popitem()
                 try:
