@@ -192,7 +192,7 @@ class Member:
 
     async def stop(self) -> None:
         """Stop all links and background tasks, and wait until their writes are done."""
-        self.links.halt()
+        self.links.stop_starting_connections()
         await self._stack.aclose()
 
     async def remove_member(self, node_id: int, by: Intent) -> Membership:

@@ -106,7 +106,7 @@ class LinkRegistry:
                 self._run(link)
             supervisor.start("addresses", self._follow_address_changes)
 
-    def halt(self) -> None:
+    def stop_starting_connections(self) -> None:
         """Start no more links; the owner of the supervisor stops the running ones."""
         self._supervisor = None
 
