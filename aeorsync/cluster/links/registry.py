@@ -125,7 +125,7 @@ class LinkRegistry:
             and link.presence.state is Availability.ACTIVE
         }
 
-    def note_call(self, node_id: int) -> None:
+    def record_incoming_request(self, node_id: int) -> None:
         """Record a request from a node, which shows that it is online even if unreachable."""
         if link := self.by_node_id(node_id):
             link.presence.note_call()
