@@ -144,7 +144,7 @@ def note_pull(call: Call) -> None:
         and node_id is not None
         and COMPARE_ONLY_HEADER not in call.request.headers
     ):
-        call.node.member.links.note_pull(node_id)
+        call.node.member.links.record_peer_pull(node_id)
 
 
 def scope_of_caller(call: Call) -> PeerScope:

@@ -130,7 +130,7 @@ class LinkRegistry:
         if link := self.by_node_id(node_id):
             link.presence.note_call()
 
-    def note_pull(self, node_id: int) -> None:
+    def record_peer_pull(self, node_id: int) -> None:
         """Record that a node pulls from this one by itself, so that nothing has to be pushed."""
         if link := self.by_node_id(node_id):
             link.pusher.record_peer_pull()
