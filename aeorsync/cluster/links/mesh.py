@@ -238,7 +238,7 @@ class Mesh:
         with suppress(AeorError):
             address = await self._links.discovery.locate(node_id)
             if address is not None:
-                await self._links.mesh(address, node_id)
+                await self._links.add_mesh_connection(address, node_id)
                 _log.info("mesh connection added", node=node_id, peer=address)
                 del self._searches[node_id]
                 return

@@ -184,7 +184,7 @@ class LinkRegistry:
                 }
             return await self._apply_link_changes(link, changes)
 
-    async def mesh(self, address: str, node_id: int) -> None:
+    async def add_mesh_connection(self, address: str, node_id: int) -> None:
         """Link to a member that answers at an address, unless there is a link to it."""
         async with self._lock:
             if self._matching_link(address, node_id) is None:
