@@ -329,7 +329,7 @@ class Member:
         """
         peer_id = self.links.require(node_id).record.peer_id
         await blocking.run(self.roster.parted.add, peer_id, Remover.HERE)
-        record = await self.links.forget(node_id)
+        record = await self.links.remove_by_node_id(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
         return await notify_removal(self._context, record)
@@ -340,7 +340,7 @@ class Member:
         Returns its record; None when there was no link to that node.
         """
         await blocking.run(self.roster.parted.add, node_id, Remover.THERE)
-        return await self.links.forget(node_id)
+        return await self.links.remove_by_node_id(node_id)
 
     async def trigger_sync(
         self,

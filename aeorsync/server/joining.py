@@ -259,7 +259,7 @@ class Joiner:
                     old = changed_fields(stored, msgspec.structs.asdict(before[stored.id]))
                     await links.change(node_id, old, None)
                 else:
-                    await links.forget(node_id)
+                    await links.remove_by_node_id(node_id)
             raise
 
 

@@ -86,7 +86,7 @@ class Mesh:
             await self._roster.restore_left([node for node in linked if node is not None])
             await self._replace_leaving_peers()
             for node_id in await self._roster.removed():
-                while await self._links.forget(node_id) is not None:
+                while await self._links.remove_by_node_id(node_id) is not None:
                     pass
             pause = await self._reconcile() if self._roster.facts.own else None
             with suppress(TimeoutError):
@@ -202,7 +202,7 @@ class Mesh:
                 _log.info("node is no longer in this mesh", node=node_id)
                 # Any limit came from the other end, which publishes it for as long as it applies.
                 facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
-                await self._links.forget(node_id)
+                await self._links.remove_by_node_id(node_id)
 
     async def _allow_reconnecting(self, callers: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""

@@ -209,7 +209,7 @@ class LinkRegistry:
                 changes = {**changes, **link.record.address_changes(address)}
             return await self._apply_link_changes(link, changes)
 
-    async def forget(self, node_id: int) -> LinkRecord | None:
+    async def remove_by_node_id(self, node_id: int) -> LinkRecord | None:
         """Remove a link and all that is stored for it; durable on return. Return its record."""
         async with self._lock:
             link = self.find(node_id)
