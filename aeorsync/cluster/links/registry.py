@@ -219,7 +219,7 @@ class LinkRegistry:
 
     # Matching nodes to addresses
 
-    async def claim(self, link: Link, node_id: int) -> None:
+    async def verify_responder(self, link: Link, node_id: int) -> None:
         """Check that the node that responds at a link's address is valid for that link.
 
         After a ConflictError, the task `_follow_address_changes` moves the links to their nodes'
@@ -259,7 +259,7 @@ class LinkRegistry:
         return f"node {node_id}{who} answers at {address} now"
 
     async def _follow_address_changes(self) -> None:
-        """Move links to the addresses where `claim` found their nodes; runs until cancelled."""
+        """Move links to the addresses where `verify_responder` found their nodes; runs until cancelled."""
         while True:
             await self._has_unexpected_responder.wait()
             self._has_unexpected_responder.clear()
@@ -357,7 +357,7 @@ class LinkRegistry:
         _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
 
     def _make(self, record: LinkRecord) -> Link:
-        link = self.all[record.id] = Link(self._context, record, self.claim)
+        link = self.all[record.id] = Link(self._context, record, self.verify_responder)
         return link
 
     def _run(self, link: Link) -> None:
