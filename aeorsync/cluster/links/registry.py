@@ -266,7 +266,7 @@ class LinkRegistry:
             while self._unexpected_responders:
                 address, node_id = self._unexpected_responders.popitem()
                 try:
-                    await self._move_to(address, node_id)
+                    await self._assign_address(address, node_id)
                 except AeorError as error:
                     _log.warning(
                         "peer address could not be updated",
@@ -275,7 +275,7 @@ class LinkRegistry:
                         why=error.message,
                     )
 
-    async def _move_to(self, address: str, node_id: int) -> None:
+    async def _assign_address(self, address: str, node_id: int) -> None:
         """Give a node the address at which it answered, though another link has that address.
 
         See the table at the top of this module.
