@@ -173,7 +173,7 @@ class LinkRegistry:
         ``changes`` are fields of the record; ``node_id`` is None if no node answers there.
         """
         async with self._lock:
-            link = self._at(address) if node_id is None else self._matching_link(address, node_id)
+            link = self._find_by_address(address) if node_id is None else self._matching_link(address, node_id)
             if link is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
@@ -304,7 +304,7 @@ class LinkRegistry:
         is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_MS
         return is_plain and is_old and not link.is_active
 
-    def _at(self, address: str) -> Link | None:
+    def _find_by_address(self, address: str) -> Link | None:
         """Return the link with this address, else one that had it before; None without one."""
         now = (x for x in self.all.values() if x.record.address == address)
         before = (x for x in self.all.values() if address in x.record.others)
@@ -312,7 +312,7 @@ class LinkRegistry:
 
     def _matching_link(self, address: str, node_id: int) -> Link | None:
         """Return the link to a node, else one with its address that no node has answered yet."""
-        at = self._at(address)
+        at = self._find_by_address(address)
         return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
 
     # One link
