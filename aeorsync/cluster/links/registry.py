@@ -173,7 +173,7 @@ class LinkRegistry:
         ``changes`` are fields of the record; ``node_id`` is None if no node answers there.
         """
         async with self._lock:
-            link = self._find_by_address(address) if node_id is None else self._matching_link(address, node_id)
+            link = self._find_by_address(address) if node_id is None else self._find_by_node_or_address(address, node_id)
             if link is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
@@ -187,7 +187,7 @@ class LinkRegistry:
     async def add_mesh_connection(self, address: str, node_id: int) -> None:
         """Link to a member that answers at an address, unless there is a link to it."""
         async with self._lock:
-            if self._matching_link(address, node_id) is None:
+            if self._find_by_node_or_address(address, node_id) is None:
                 await self._add(address, {"meshed": True}, node_id)
 
     async def change(
@@ -310,7 +310,7 @@ class LinkRegistry:
         before = (x for x in self.all.values() if address in x.record.others)
         return next(now, None) or next(before, None)
 
-    def _matching_link(self, address: str, node_id: int) -> Link | None:
+    def _find_by_node_or_address(self, address: str, node_id: int) -> Link | None:
         """Return the link to a node, else one with its address that no node has answered yet."""
         at = self._find_by_address(address)
         return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
