@@ -182,7 +182,7 @@ class LinkRegistry:
                     "node_id": node_id,
                     **_safe_address_changes(link.record, address),
                 }
-            return await self._apply_link_changes(link, changes)
+            return await self._apply_changes(link, changes)
 
     async def add_mesh_connection(self, address: str, node_id: int) -> None:
         """Link to a member that answers at an address, unless there is a link to it."""
@@ -207,7 +207,7 @@ class LinkRegistry:
                 changes = {**changes, "node_id": responder_id}
             if isinstance(address := changes.get("address"), str):
                 changes = {**changes, **link.record.address_changes(address)}
-            return await self._apply_link_changes(link, changes)
+            return await self._apply_changes(link, changes)
 
     async def remove_by_node_id(self, node_id: int) -> LinkRecord | None:
         """Remove a link and all that is stored for it; durable on return. Return its record."""
@@ -290,7 +290,7 @@ class LinkRegistry:
             if known is not None:
                 if unanswered or not known.is_active:
                     settings |= _safe_address_changes(known.record, address)
-                await self._apply_link_changes(known, settings)
+                await self._apply_changes(known, settings)
             elif node_id in await self._roster.linkable(await self._roster.present()):
                 await self._add(address, settings, node_id)
             for link in here:
@@ -332,7 +332,7 @@ class LinkRegistry:
         self._run(link)
         return link.peer_state()
 
-    async def _apply_link_changes(self, link: Link, changes: dict[str, object]) -> PeerState:
+    async def _apply_changes(self, link: Link, changes: dict[str, object]) -> PeerState:
         changes = changed_fields(link.record, changes)
         if RESTART_FIELDS.isdisjoint(changes):
             if changes:
