@@ -101,7 +101,7 @@ class LinkRegistry:
             self._supervisor = supervisor
             for record in await blocking.run(self._store.links):
                 if record.id not in self.all:
-                    self._make(record)
+                    self._create_connection(record)
             for link in self.all.values():
                 self._run(link)
             supervisor.start("addresses", self._follow_address_changes)
@@ -328,7 +328,7 @@ class LinkRegistry:
         )
         record = msgspec.structs.replace(record, **changes)
         await blocking.run(self._store.save, record)
-        link = self._make(record)
+        link = self._create_connection(record)
         self._run(link)
         return link.peer_state()
 
@@ -356,7 +356,7 @@ class LinkRegistry:
             self.discovery.remember_address(link.record.node_id, link.record.address)
         _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
 
-    def _make(self, record: LinkRecord) -> Link:
+    def _create_connection(self, record: LinkRecord) -> Link:
         link = self.all[record.id] = Link(self._context, record, self.verify_responder)
         return link
 
