@@ -103,7 +103,7 @@ class LinkRegistry:
                 if record.id not in self.all:
                     self._create_connection(record)
             for link in self.all.values():
-                self._run(link)
+                self._start_connection(link)
             supervisor.start("addresses", self._follow_address_changes)
 
     def stop_starting_connections(self) -> None:
@@ -329,7 +329,7 @@ class LinkRegistry:
         record = msgspec.structs.replace(record, **changes)
         await blocking.run(self._store.save, record)
         link = self._create_connection(record)
-        self._run(link)
+        self._start_connection(link)
         return link.peer_state()
 
     async def _apply_changes(self, link: Link, changes: dict[str, object]) -> PeerState:
@@ -344,7 +344,7 @@ class LinkRegistry:
             await link.update_record(**changes)
             link.resume() if link.record.enabled else link.pause()
         finally:
-            self._run(link)
+            self._start_connection(link)
         return link.peer_state()
 
     async def _remove(self, link: Link) -> None:
@@ -360,7 +360,7 @@ class LinkRegistry:
         link = self.all[record.id] = Link(self._context, record, self.verify_responder)
         return link
 
-    def _run(self, link: Link) -> None:
+    def _start_connection(self, link: Link) -> None:
         if self._supervisor is not None and link.record.enabled:
             run = partial(keep_connected, link, self._find_peer_address, self._versionless)
             self._supervisor.start(_task_name(link), run)
