@@ -410,14 +410,14 @@ class PeerDiscovery:
     def __init__(self, context: LinkContext, helpers: Callable[[], list[PeerClient]]) -> None:
         self._context = context
         self._helpers = helpers
-        self._heard: dict[int, str] = {}
+        self._observed_addresses: dict[int, str] = {}
 
     def remember_address(self, node_id: int, address: str) -> None:
         """Remember an observed or advertised address of a node."""
-        self._heard.pop(node_id, None)
-        self._heard[node_id] = address
-        if len(self._heard) > _MAX_HEARD:
-            del self._heard[next(iter(self._heard))]
+        self._observed_addresses.pop(node_id, None)
+        self._observed_addresses[node_id] = address
+        if len(self._observed_addresses) > _MAX_HEARD:
+            del self._observed_addresses[next(iter(self._observed_addresses))]
 
     async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
         """Return an address at which the node of a link responds; None if none is found.
@@ -447,7 +447,7 @@ class PeerDiscovery:
 
     async def _advertised_addresses(self, node_id: int) -> list[str]:
         """Return the advertised addresses of a node."""
-        heard = self._heard.get(node_id)
+        heard = self._observed_addresses.get(node_id)
         published = None
         if self._context.roster is not None:
             published = (await blocking.run(self._context.roster.facts.all)).get(node_id)
