@@ -409,7 +409,7 @@ class PeerDiscovery:
 
     def __init__(self, context: LinkContext, helpers: Callable[[], list[PeerClient]]) -> None:
         self._context = context
-        self._helpers = helpers
+        self._dial_active_peers = helpers
         self._observed_addresses: dict[int, str] = {}
 
     def remember_address(self, node_id: int, address: str) -> None:
@@ -464,7 +464,7 @@ class PeerDiscovery:
 
     async def _ask_peers(self, node_id: int) -> list[str]:
         """Return the addresses at which active peers reach a node."""
-        helpers = self._helpers()
+        helpers = self._dial_active_peers()
         try:
             found = await asyncio.gather(
                 *(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_HELPERS])
