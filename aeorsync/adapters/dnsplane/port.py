@@ -259,7 +259,7 @@ class Admin:
             return []
         member = self._node.member
         others = await member.roster.present() - {member.node_id}
-        places = await asyncio.gather(*map(member.links.discovery.locate, others))
+        places = await asyncio.gather(*map(member.links.discovery.find_member_address, others))
         urls = [*(one.address for one in member.peers()), *filter(None, places)]
         known = {urlsplit(url).netloc: url for url in urls}
         unknown_addresses = [one for one in addresses if urlsplit(one).netloc not in known]

@@ -122,7 +122,7 @@ class Mesh:
             return
         with suppress(AeorError):
             # The leaving nodes know its address, as long as they still respond.
-            if address := await self._links.discovery.locate(successor):
+            if address := await self._links.discovery.find_member_address(successor):
                 await self._links.add(address, {"meshed": False}, successor)
                 _log.info(
                     "connected to a remaining node, because all peers are leaving",
@@ -236,7 +236,7 @@ class Mesh:
         """Link to a member if it responds at any known address."""
         search = self._searches[node_id]
         with suppress(AeorError):
-            address = await self._links.discovery.locate(node_id)
+            address = await self._links.discovery.find_member_address(node_id)
             if address is not None:
                 await self._links.add_mesh_connection(address, node_id)
                 _log.info("mesh connection added", node=node_id, peer=address)

@@ -429,7 +429,7 @@ class PeerDiscovery:
         known = [link.address, *await self._advertised_addresses(link.node_id), *link.others]
         return await self._search(link.node_id, known, vacant)
 
-    async def locate(self, node_id: int) -> str | None:
+    async def find_member_address(self, node_id: int) -> str | None:
         """Return an address at which a member without a link answers; None if none is found."""
         return await self._search(node_id, await self._advertised_addresses(node_id), [])
 
