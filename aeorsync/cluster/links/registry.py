@@ -437,12 +437,12 @@ class PeerDiscovery:
         """Try the addresses that are known here, then those that peers know; see `find`."""
         best = next((one for one in known if one.startswith("https:")), "")
         known = _without_downgrades(best, known)
-        found = await self._ask(node_id, known)
+        found = await self._probe_addresses(node_id, known)
         if found is None:
             more = _without_downgrades(
                 best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]]
             )
-            found = await self._ask(node_id, [one for one in more if one not in known])
+            found = await self._probe_addresses(node_id, [one for one in more if one not in known])
         return found
 
     async def _advertised_addresses(self, node_id: int) -> list[str]:
@@ -453,7 +453,7 @@ class PeerDiscovery:
             published = (await blocking.run(self._context.roster.facts.all)).get(node_id)
         return [*([heard] if heard else []), *(published.addresses if published else ())]
 
-    async def _ask(self, node_id: int, addresses: list[str]) -> str | None:
+    async def _probe_addresses(self, node_id: int, addresses: list[str]) -> str | None:
         """Return the first of some addresses at which a node answers; None without one."""
         node_ids = await asyncio.gather(*(fetch_node_id(self._context, one) for one in addresses))
         there = list(zip(addresses, node_ids, strict=True))
