@@ -440,7 +440,7 @@ class PeerDiscovery:
         found = await self._probe_addresses(node_id, known)
         if found is None:
             more = _without_downgrades(
-                best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]]
+                best, [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACANT]]
             )
             found = await self._probe_addresses(node_id, [one for one in more if one not in known])
         return found
@@ -462,7 +462,7 @@ class PeerDiscovery:
                 self.remember_address(response, address)  # that node may be missing as well
         return next((address for address, response in there if response == node_id), None)
 
-    async def _ask_peers(self, node_id: int) -> list[str]:
+    async def _query_peers_for_address(self, node_id: int) -> list[str]:
         """Return the addresses at which active peers reach a node."""
         helpers = self._dial_active_peers()
         try:
