@@ -164,7 +164,7 @@ class NodeSession:
         self._clock = PeerClock(context.wall)
         self._state = PullState()
         self._database = 0
-        self._asks_at = 0.0
+        self._knowledge_due_at = 0.0
         self._wants_echo = True
         self._records_at: str | None = None
         self._beat = asyncio.Event()
@@ -196,7 +196,7 @@ class NodeSession:
     async def exchange(self) -> None:
         """Exchange files until the connection ends, or the clocks disagree (`ClockOffError`)."""
         link, context = self._link, self._context
-        self._asks_at = asyncio.get_running_loop().time()
+        self._knowledge_due_at = asyncio.get_running_loop().time()
         self._wants_echo = True
         try:
             await task_group(
@@ -358,7 +358,7 @@ class NodeSession:
         if context.roster is not None:
             await context.roster.admit(record.peer_id)
         now = asyncio.get_running_loop().time()
-        asks_knowledge = ahead is None and now >= self._asks_at
+        asks_knowledge = ahead is None and now >= self._knowledge_due_at
         self._remote.encoding = self._link.compression
         peer = msgspec.structs.replace(
             self._pull_context(),
@@ -374,7 +374,7 @@ class NodeSession:
         if ahead is None and not report.is_partial:
             self._wants_echo = False
             if asks_knowledge:
-                self._asks_at = asyncio.get_running_loop().time() + context.knowledge_interval_s
+                self._knowledge_due_at = asyncio.get_running_loop().time() + context.knowledge_interval_s
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             acknowledgement = await context.acknowledge(peer.link, report)
             acknowledgement = msgspec.structs.replace(acknowledgement, hears=sorted(context.direct_sources()))
