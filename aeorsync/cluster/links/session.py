@@ -167,7 +167,7 @@ class NodeSession:
         self._knowledge_due_at = 0.0
         self._wants_echo = True
         self._records_at: str | None = None
-        self._beat = asyncio.Event()
+        self._probe_due = asyncio.Event()
         self._notes = CycleReporter()
         self._relayed = RootChangedEvent("", 0)
         self._has_relayed = asyncio.Event()
@@ -262,8 +262,8 @@ class NodeSession:
     async def _probe_clock_loop(self) -> None:
         missed = 0
         while True:
-            await self._beat.wait()
-            self._beat.clear()
+            await self._probe_due.wait()
+            self._probe_due.clear()
             try:
                 await self._clock.probe(self._remote)
             except UnavailableError as error:
@@ -300,7 +300,7 @@ class NodeSession:
                 if isinstance(event, Heartbeat):
                     can_skip = self._clock.can_skip_probe(event.clock.construct_time)
                     if not (can_skip and link.pusher.is_pulled_from):
-                        self._beat.set()
+                        self._probe_due.set()
                     continue
                 if isinstance(event, RootChangedEvent):
                     if event.awaited:
