@@ -168,7 +168,7 @@ class NodeSession:
         self._wants_echo = True
         self._records_at: str | None = None
         self._probe_due = asyncio.Event()
-        self._notes = CycleReporter()
+        self._reporter = CycleReporter()
         self._relayed = RootChangedEvent("", 0)
         self._has_relayed = asyncio.Event()
 
@@ -207,7 +207,7 @@ class NodeSession:
                 self._announce_online(),
                 link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
-                self._notes.run(self._remote),
+                self._reporter.run(self._remote),
                 rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
             )
         finally:
@@ -224,7 +224,7 @@ class NodeSession:
             self._database,
             context.wall.now_ms(),
             state=self._state,
-            tell=self._notes.add,
+            tell=self._reporter.add,
         )
 
     def _push_context(self) -> PeerContext:
@@ -304,7 +304,7 @@ class NodeSession:
                     continue
                 if isinstance(event, RootChangedEvent):
                     if event.awaited:
-                        self._notes.expedite_ack()
+                        self._reporter.expedite_ack()
                     elif event.via and context.direct_sources().issuperset(event.via):
                         self._relayed = event
                         self._has_relayed.set()
@@ -369,7 +369,7 @@ class NodeSession:
         )
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
-        is_awaited = self._notes.begin()
+        is_awaited = self._reporter.begin()
         report = await context.stats.watch(peer.link, "pull", cycle, peer.progress, tell=peer.tell)
         if ahead is None and not report.is_partial:
             self._wants_echo = False
@@ -378,7 +378,7 @@ class NodeSession:
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             acknowledgement = await context.acknowledge(peer.link, report)
             acknowledgement = msgspec.structs.replace(acknowledgement, hears=sorted(context.direct_sources()))
-            self._notes.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
+            self._reporter.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
     async def _pull_records(self) -> None:
