@@ -99,7 +99,7 @@ class AeordbSession:
         self._peer = peer
         self._book = book
 
-    async def unsettled(self) -> str | None:
+    async def check_sync_blocker(self) -> str | None:
         """Check the peer's health. Return the reason why syncing is blocked, or None."""
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
@@ -118,7 +118,7 @@ class AeordbSession:
         await self._link.run_pull_loop(self._pull, self._check_health)
 
     async def _check_health(self) -> None:
-        if not self._link.apply_clock_check(await self.unsettled()):
+        if not self._link.apply_clock_check(await self.check_sync_blocker()):
             raise ClockOffError("its clock is off")
 
     async def _pull(self, _: str | None) -> Report:

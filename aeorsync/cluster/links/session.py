@@ -140,7 +140,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
     try:
         while True:
             try:
-                while not link.apply_clock_check(await session.unsettled()):
+                while not link.apply_clock_check(await session.check_sync_blocker()):
                     await link.wait_before_retry(HONEYMOON_S)
             except NotFoundError:
                 # Only a versionless peer lacks the clock probe route.
@@ -172,7 +172,7 @@ class NodeSession:
         self._relayed = RootChangedEvent("", 0)
         self._has_relayed = asyncio.Event()
 
-    async def unsettled(self) -> str | None:
+    async def check_sync_blocker(self) -> str | None:
         """Verify the peer's id and compare the clocks; return why sync is blocked, or None.
 
         Raises NotFoundError if the node does not support clock probes, and so may be versionless.

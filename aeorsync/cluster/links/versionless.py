@@ -19,7 +19,7 @@ from aeorsync.wire.sync import DiffReply
 class Session(Protocol):
     """A connection to one node, in the protocol of that node."""
 
-    async def unsettled(self) -> str | None:
+    async def check_sync_blocker(self) -> str | None:
         """Check the peer's id, clock and health; return why data may not flow, or None."""
 
     async def exchange(self) -> None:

@@ -41,9 +41,9 @@ def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
 
         await asyncio.sleep(1)
         for _ in range(40):
-            await session.unsettled()
+            await session.check_sync_blocker()
             await pass_by(INTERVAL_S)
-        await session.unsettled()
+        await session.check_sync_blocker()
         assert told == [Availability.ACTIVE]
         await pass_by(3 * INTERVAL_S)
         assert told == [Availability.ACTIVE]
