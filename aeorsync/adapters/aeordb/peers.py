@@ -107,7 +107,7 @@ class AeordbSession:
         link.presence.record_heartbeat(max(ANSWER_S, SILENT_PULLS * link.context.sync_interval_s))
         return reason
 
-    async def exchange(self) -> None:
+    async def exchange_files(self) -> None:
         """Pull for as long as the peer is healthy.
 
         Raises:

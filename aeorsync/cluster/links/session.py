@@ -147,7 +147,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
                 session = await versionless.connect(link, remote)
                 continue
             with suppress(ClockOffError):
-                await session.exchange()
+                await session.exchange_files()
     finally:
         link.versionless = link.remote = None
         await remote.close()
@@ -193,7 +193,7 @@ class NodeSession:
             raise UnauthorizedError(f"{error.message}: {meaning}; nothing is exchanged") from error
         return reason
 
-    async def exchange(self) -> None:
+    async def exchange_files(self) -> None:
         """Exchange files until the connection ends, or the clocks disagree (`ClockOffError`)."""
         link, context = self._link, self._context
         self._knowledge_due_at = asyncio.get_running_loop().time()

@@ -22,7 +22,7 @@ class Session(Protocol):
     async def check_sync_blocker(self) -> str | None:
         """Check the peer's id, clock and health; return why data may not flow, or None."""
 
-    async def exchange(self) -> None:
+    async def exchange_files(self) -> None:
         """Exchange files; raise ClockOffError when data may no longer flow."""
 
 
