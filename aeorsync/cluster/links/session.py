@@ -244,7 +244,7 @@ class NodeSession:
                 self._link.step(ConnectionEvent.PROBE_FAILED, error.message)
                 return f"a clock probe failed: {error.message}"
             await self._check_identity(reply)
-        return self._note_clock()
+        return self._record_clock_estimate()
 
     async def _check_identity(self, reply: ClockReply) -> None:
         if not (is_id(reply.node_id) and is_id(reply.database)):
@@ -254,7 +254,7 @@ class NodeSession:
         self._database = reply.database
         self._link.step(ConnectionEvent.CONNECTED, "comparing clocks")
 
-    def _note_clock(self) -> str | None:
+    def _record_clock_estimate(self) -> str | None:
         """Put the clock estimate into the link's status; return why data may not flow, or None."""
         self._link.status.clock = self._clock.estimate
         return unsettled_reason(self._clock.estimate)
@@ -275,7 +275,7 @@ class NodeSession:
                 reason: str | None = f"{missed} clock probes in a row failed: {error.message}"
             else:
                 missed = 0
-                reason = self._note_clock()
+                reason = self._record_clock_estimate()
             if not self._link.apply_clock_check(reason):
                 self._clock = PeerClock(self._context.wall)
                 raise ClockOffError(reason or "")
