@@ -201,7 +201,7 @@ class NodeSession:
         try:
             await task_group(
                 self._listen(),
-                self._relay(),
+                self._pull_relayed_changes(),
                 link.run_pull_loop(self._pull, self._pull_records),
                 self._probe_clock_loop(),
                 self._announce_online(),
@@ -317,7 +317,7 @@ class NodeSession:
         self._link.changes_reported.set()
         self._link.status.record_remote_change()
 
-    async def _relay(self) -> None:
+    async def _pull_relayed_changes(self) -> None:
         """Pull relayed changes from the peer, unless they arrive directly from their origin.
 
         In a mesh, each node notifies all others of each change. If every node pulled from every
