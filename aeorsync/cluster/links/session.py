@@ -328,7 +328,7 @@ class NodeSession:
         while True:
             await self._has_relayed.wait()
             until = clock() + RELAY_S
-            while not (has_all := self._has_all(self._relayed)) and clock() < until:
+            while not (has_all := self._has_same_roots(self._relayed)) and clock() < until:
                 if not self._context.direct_sources().issuperset(self._relayed.via):
                     break
                 await asyncio.sleep(RELAY_POLL_S)
@@ -336,7 +336,7 @@ class NodeSession:
             if not has_all:
                 self._trigger_pull()
 
-    def _has_all(self, reported: RootChangedEvent) -> bool:
+    def _has_same_roots(self, reported: RootChangedEvent) -> bool:
         """Return whether this node's trees equal those that the peer reported."""
         head = self._context.repository.head
         return (head.root.hex(), head.graves.hex()) == (reported.root_hash, reported.graves_hash)
