@@ -393,7 +393,7 @@ class FullPullTimer:
     async def wait(self, changes_reported: asyncio.Event) -> None:
         """Wait until the peer reports changes, a full pull is due, or a skipped file fits."""
         while not changes_reported.is_set() and (rest := self.due_in_s()) > 0:
-            awaited = self._status.awaited if self._watches_space else 0
+            awaited = self._status.space_needed if self._watches_space else 0
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
                     await changes_reported.wait()

@@ -62,7 +62,7 @@ class LinkStatus:
         self.offered_at: int | None = None
         # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
         # fitted.
-        self.awaited = 0
+        self.space_needed = 0
         self._wall = wall
         self._since = wall.now_ms()
         # Since when this node may be missing changes of the peer; None while it is up to date.
@@ -125,15 +125,15 @@ class LinkStatus:
         Unless the cycle began at the recorded cursor (``is_whole``), the files that earlier cycles
         skipped are still waiting.
         """
-        before, others = self.awaited, 0 if is_whole else self.awaited
-        self.awaited = min(filter(None, (awaited, others)), default=0)
-        if bool(before) != bool(self.awaited):
+        before, others = self.space_needed, 0 if is_whole else self.space_needed
+        self.space_needed = min(filter(None, (awaited, others)), default=0)
+        if bool(before) != bool(self.space_needed):
             text = (
                 "files are waiting for free disk space"
                 if awaited
                 else "no files are waiting for disk space any more"
             )
-            _log.warning(text, peer=record.address, node=record.peer_id, bytes=self.awaited)
+            _log.warning(text, peer=record.address, node=record.peer_id, bytes=self.space_needed)
 
     def note_attempt(self) -> None:
         """Record the start of a cycle or connection, which may miss later changes."""
@@ -193,7 +193,7 @@ class LinkStatus:
             last_offer_at=self.offered_at,
             given_paths=record.given_paths,
             given_excludes=record.given_excludes,
-            awaited_bytes=self.awaited,
+            awaited_bytes=self.space_needed,
             other_addresses=record.others,
             keeps_back=record.keeps_back,
             added_at=record.added_at,
