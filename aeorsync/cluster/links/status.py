@@ -67,7 +67,7 @@ class LinkStatus:
         self._since = wall.now_ms()
         # Since when this node may be missing changes of the peer; None while it is up to date.
         self.behind_since: int | None = self._since
-        self._news_at: int | None = None
+        self._change_reported_at: int | None = None
         self._is_trying = False
         self._reason: str | None = "paused" if is_paused else "not tried yet"
 
@@ -112,8 +112,8 @@ class LinkStatus:
 
     def record_remote_change(self) -> None:
         """Record that the peer reported changes."""
-        self._news_at = self._news_at or self._wall.now_ms()
-        self.behind_since = self.behind_since or self._news_at
+        self._change_reported_at = self._change_reported_at or self._wall.now_ms()
+        self.behind_since = self.behind_since or self._change_reported_at
 
     def note_offer(self) -> None:
         """Record that this node applied a complete push from the peer, even an empty one."""
@@ -137,7 +137,7 @@ class LinkStatus:
 
     def note_attempt(self) -> None:
         """Record the start of a cycle or connection, which may miss later changes."""
-        self._news_at = None
+        self._change_reported_at = None
         self.cycles = msgspec.structs.replace(
             self.cycles,
             last_attempt_at=self._wall.now_ms(),
@@ -149,7 +149,7 @@ class LinkStatus:
         """Record that a cycle pulled all of the peer's changes."""
         self._is_trying = False
         self.synced_at = self._wall.now_ms()
-        self.behind_since = self._news_at
+        self.behind_since = self._change_reported_at
         self.cycles = msgspec.structs.replace(
             self.cycles, last_success_at=self.synced_at, last_error=None, consecutive_failures=0
         )
