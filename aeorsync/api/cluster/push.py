@@ -45,7 +45,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     reply = await node.push_receiver.receive_offer(node.repository, offer, policy)
     link = node.member.links.by_node_id(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
-        link.status.note_offer()
+        link.status.record_received_push()
     return json_response(
         msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.voting_status())
     )

@@ -115,7 +115,7 @@ class LinkStatus:
         self._change_reported_at = self._change_reported_at or self._wall.now_ms()
         self.behind_since = self.behind_since or self._change_reported_at
 
-    def note_offer(self) -> None:
+    def record_received_push(self) -> None:
         """Record that this node applied a complete push from the peer, even an empty one."""
         self.offered_at = self._wall.now_ms()
 

@@ -25,7 +25,7 @@ RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
 def active() -> LinkStatus:
     """Return the status of a connection whose peer pushed before it became active."""
     status = LinkStatus(FakeClock(), is_paused=False)
-    status.note_offer()
+    status.record_received_push()
     status.step(RECORD, ConnectionEvent.CONNECTED)
     status.step(RECORD, ConnectionEvent.CLOCK_SETTLED)
     return status
@@ -35,7 +35,7 @@ def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     wall = FakeClock()
     status = LinkStatus(wall, is_paused=False)
     assert status.to_peer_state(RECORD).behind_since is not None
-    status.note_offer()
+    status.record_received_push()
     taken_at = wall.now
     status.note_failure("cannot reach it")
     wall.now += OFFER_MS - 100
@@ -54,7 +54,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
     assert status.to_peer_state(RECORD).behind_since is None
     status.step(RECORD, ConnectionEvent.LOST)
     assert status.to_peer_state(RECORD).behind_since is not None
-    status.note_offer()
+    status.record_received_push()
     assert status.to_peer_state(RECORD).behind_since is None
 
 
