@@ -197,7 +197,7 @@ class Link:
     def record_connection_attempt(self) -> None:
         """Record that a connection begins; a `wake` from here on shortens the next pause."""
         self._retry_requested.clear()
-        self.status.note_attempt()
+        self.status.record_attempt()
 
     def step(self, event: ConnectionEvent, reason: str | None = None) -> None:
         """Apply an event to the state of the link; see `LinkStatus.step`."""
@@ -316,7 +316,7 @@ class Link:
                 return is_due
 
     async def _run_pull_cycle(self, cycle: Cycle, ahead: str | None) -> Report:
-        self.status.note_attempt()
+        self.status.record_attempt()
         record = self.record
         self._is_stopped = False
         try:

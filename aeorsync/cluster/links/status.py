@@ -135,7 +135,7 @@ class LinkStatus:
             )
             _log.warning(text, peer=record.address, node=record.peer_id, bytes=self.space_needed)
 
-    def note_attempt(self) -> None:
+    def record_attempt(self) -> None:
         """Record the start of a cycle or connection, which may miss later changes."""
         self._change_reported_at = None
         self.cycles = msgspec.structs.replace(
