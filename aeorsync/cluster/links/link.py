@@ -333,7 +333,7 @@ class Link:
         if report.problem_summary is not None:
             self.status.note_failure(report.problem_summary)
         elif ahead is None:
-            self.status.note_success()
+            self.status.record_success()
         await self.record_peer_filters(report.given, kept_back=report.kept_back)
         return report
 

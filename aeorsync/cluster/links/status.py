@@ -145,7 +145,7 @@ class LinkStatus:
         )
         self._is_trying = True
 
-    def note_success(self) -> None:
+    def record_success(self) -> None:
         """Record that a cycle pulled all of the peer's changes."""
         self._is_trying = False
         self.synced_at = self._wall.now_ms()

@@ -50,7 +50,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
     status.record_remote_change()
     assert status.to_peer_state(RECORD).behind_since is not None
     status.record_attempt()
-    status.note_success()
+    status.record_success()
     assert status.to_peer_state(RECORD).behind_since is None
     status.step(RECORD, ConnectionEvent.LOST)
     assert status.to_peer_state(RECORD).behind_since is not None
@@ -64,10 +64,10 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
     status.record_remote_change()
     came = status.behind_since
     status.record_remote_change()
-    status.note_success()
+    status.record_success()
     assert status.behind_since >= came
     status.record_attempt()
-    status.note_success()
+    status.record_success()
     assert status.behind_since is None
     status.step(RECORD, ConnectionEvent.CLOCK_OFF)
     assert status.behind_since is not None
