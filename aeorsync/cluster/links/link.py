@@ -67,7 +67,7 @@ class Link:
         self.status = LinkStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
         self.pusher = PushLoop(context)
-        self.repairs = RepairLoop(self.status.note_failure, auto_sync=context.defaults.auto_sync)
+        self.repairs = RepairLoop(self.status.record_failure, auto_sync=context.defaults.auto_sync)
         # The adapter's state for a connected versionless peer (`cluster.links.versionless`); None
         # for all other peers.
         self.versionless: object | None = None
@@ -238,7 +238,7 @@ class Link:
         self.is_forced = False
         self.step(ConnectionEvent.LOST, error.message)
         if not is_ours:
-            self.status.note_failure(error.message)
+            self.status.record_failure(error.message)
         self._waiters.take().fail(error)
         self.pusher.fail_waiters(error)
         self.repairs.fail_waiters(error)
@@ -323,7 +323,7 @@ class Link:
             report = await cycle(ahead)
         except StoppedError as error:
             self._is_stopped = True
-            self.status.note_failure(error.message)
+            self.status.record_failure(error.message)
             raise
         self._reset_backoff()
         self.status.record_space_needed(self.record, report.awaited, is_whole=ahead is None)
@@ -331,7 +331,7 @@ class Link:
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._partial_cursor = report.reached if is_behind and record is self.record else None
         if report.problem_summary is not None:
-            self.status.note_failure(report.problem_summary)
+            self.status.record_failure(report.problem_summary)
         elif ahead is None:
             self.status.record_success()
         await self.record_peer_filters(report.given, kept_back=report.kept_back)

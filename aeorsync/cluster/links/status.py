@@ -154,7 +154,7 @@ class LinkStatus:
             self.cycles, last_success_at=self.synced_at, last_error=None, consecutive_failures=0
         )
 
-    def note_failure(self, text: str) -> None:
+    def record_failure(self, text: str) -> None:
         """Record that a cycle left something out, or that the connection broke."""
         self._is_trying = False
         self.behind_since = self.behind_since or self._wall.now_ms()

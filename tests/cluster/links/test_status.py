@@ -37,7 +37,7 @@ def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     assert status.to_peer_state(RECORD).behind_since is not None
     status.record_received_push()
     taken_at = wall.now
-    status.note_failure("cannot reach it")
+    status.record_failure("cannot reach it")
     wall.now += OFFER_MS - 100
     assert status.to_peer_state(RECORD).behind_since is None
     assert status.to_peer_state(RECORD).last_offer_at == taken_at
