@@ -181,7 +181,7 @@ class LinkStatus:
             reason=self._reason,
             since=self._since,
             enabled=record.enabled,
-            behind_since=self._behind(record),
+            behind_since=self._effective_behind_since(record),
             clock_offset_ms=self.clock.offset_ms if is_known else None,
             round_trip_ms=self.clock.round_trip_ms if is_known else None,
             jitter_ms=self.clock.jitter_ms if is_known else None,
@@ -200,7 +200,7 @@ class LinkStatus:
             meshed=record.meshed,
         )
 
-    def _behind(self, record: LinkRecord) -> int | None:
+    def _effective_behind_since(self, record: LinkRecord) -> int | None:
         if record.pulls:
             return self._behind_offers(self.behind_since)
         # This node pulls nothing, but without a connection it cannot push either.
