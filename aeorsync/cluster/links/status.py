@@ -202,11 +202,11 @@ class LinkStatus:
 
     def _effective_behind_since(self, record: LinkRecord) -> int | None:
         if record.pulls:
-            return self._behind_offers(self.behind_since)
+            return self._adjust_for_received_pushes(self.behind_since)
         # This node pulls nothing, but without a connection it cannot push either.
         return None if self.state is ConnectionState.ACTIVE else self._since
 
-    def _behind_offers(self, behind_since: int | None) -> int | None:
+    def _adjust_for_received_pushes(self, behind_since: int | None) -> int | None:
         """Correct ``behind_since`` for a peer that pushes because this node cannot reach it."""
         if self.offered_at is None or behind_since is None or self.state is ConnectionState.ACTIVE:
             return behind_since
