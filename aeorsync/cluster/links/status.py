@@ -223,7 +223,7 @@ class PeerPresence:
         self._now = asyncio.get_running_loop().time
         self._detector = FailureDetector(settings, self._now())
         self._called_at: float | None = None
-        self._told = self._detector.presence
+        self._notified_state = self._detector.presence
         self._tell = on_change
 
     @property
@@ -270,6 +270,6 @@ class PeerPresence:
         self._note()
 
     def _note(self) -> None:
-        if self.state is not self._told:
-            self._told = self.state
+        if self.state is not self._notified_state:
+            self._notified_state = self.state
             self._tell()
