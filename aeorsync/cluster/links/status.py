@@ -224,7 +224,7 @@ class PeerPresence:
         self._detector = FailureDetector(settings, self._now())
         self._called_at: float | None = None
         self._notified_state = self._detector.presence
-        self._tell = on_change
+        self._on_change = on_change
 
     @property
     def state(self) -> Availability:
@@ -272,4 +272,4 @@ class PeerPresence:
     def _note(self) -> None:
         if self.state is not self._notified_state:
             self._notified_state = self.state
-            self._tell()
+            self._on_change()
