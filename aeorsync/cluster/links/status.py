@@ -251,7 +251,7 @@ class PeerPresence:
         """Record the loss of the connection on which the next heartbeat was expected."""
         self._detector.record_disconnect(self._now())
 
-    def note_call(self) -> None:
+    def record_incoming_request(self) -> None:
         """Record an incoming request from the peer."""
         self._called_at = self._now()
 

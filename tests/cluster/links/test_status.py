@@ -157,13 +157,13 @@ def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
     async def main() -> None:
         link = Watched()
         await link.hear(20)
-        link.presence.note_call()
+        link.presence.record_incoming_request()
         await asyncio.sleep(0.1)
         link.presence.record_disconnect()
         link.is_active = False
         await asyncio.sleep(7)
         for _ in range(5):
-            link.presence.note_call()
+            link.presence.record_incoming_request()
             await asyncio.sleep(15)
         was_heard = [Availability.ACTIVE, Availability.SUSPECTED, Availability.ACTIVE]
         assert link.told == was_heard
