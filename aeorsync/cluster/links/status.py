@@ -245,7 +245,7 @@ class PeerPresence:
     def record_heartbeat(self, due_s: float) -> None:
         """Record a heartbeat; the next one is due in ``due_s``."""
         self._detector.record_heartbeat(self._now(), due_s)
-        self._note()
+        self._notify_if_changed()
 
     def record_disconnect(self) -> None:
         """Record the loss of the connection on which the next heartbeat was expected."""
@@ -267,9 +267,9 @@ class PeerPresence:
         if self._called_at is not None and not is_connected:
             self._detector.record_heartbeat(self._called_at, CALL_S)
         self._detector.evaluate(now)
-        self._note()
+        self._notify_if_changed()
 
-    def _note(self) -> None:
+    def _notify_if_changed(self) -> None:
         if self.state is not self._notified_state:
             self._notified_state = self.state
             self._on_change()
