@@ -173,7 +173,7 @@ class AeordbPeers:
         link.step(ConnectionEvent.CONNECTED, "looking how it is")
         return AeordbSession(link, peer, self._book)
 
-    async def note_missing_chunks(self) -> None:
+    async def record_missing_chunks(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
         await blocking.run(self._book.doubt)
 

@@ -254,7 +254,7 @@ async def _stream_json(
                 separator = b","
                 sent += len(encoded)
     if sent < len(pairs) and caller.is_peer:
-        await node.member.versionless.note_missing_chunks()
+        await node.member.versionless.record_missing_chunks()
     yield b"]}"
 
 

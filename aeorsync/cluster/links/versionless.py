@@ -55,7 +55,7 @@ class VersionlessPeers(Protocol):
         the peer may receive. It is then handled like any client's request.
         """
 
-    async def note_missing_chunks(self) -> None:
+    async def record_missing_chunks(self) -> None:
         """Record that a peer did not get all chunks that it requested."""
 
     async def forget(self, link: int) -> None:
