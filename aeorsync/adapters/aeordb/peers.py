@@ -177,7 +177,7 @@ class AeordbPeers:
         """Record that an AeorDB node did not get all chunks that it requested."""
         await blocking.run(self._book.doubt)
 
-    async def forget(self, link: int) -> None:
+    async def delete_peer_state(self, link: int) -> None:
         """Delete all stored data of a peer connection."""
         await blocking.run(self._book.forget, link)
 

@@ -350,7 +350,7 @@ class LinkRegistry:
     async def _remove(self, link: Link) -> None:
         await self._stop(link)
         await blocking.run(self._store.remove, link.record)
-        await self._versionless.forget(link.record.id)
+        await self._versionless.delete_peer_state(link.record.id)
         del self.all[link.record.id]
         if link.record.node_id is not None:  # in case the link is added again
             self.discovery.remember_address(link.record.node_id, link.record.address)

@@ -58,5 +58,5 @@ class VersionlessPeers(Protocol):
     async def record_missing_chunks(self) -> None:
         """Record that a peer did not get all chunks that it requested."""
 
-    async def forget(self, link: int) -> None:
+    async def delete_peer_state(self, link: int) -> None:
         """Remove all that is stored for the link with this id; durable on return."""
