@@ -147,7 +147,7 @@ class Absence:
         self._since_s = wall.monotonic()
         self._others: frozenset[int] = frozenset()
         self._unreliable_peers: set[int] = set()
-        self._found: Entries | None = None
+        self._missed_deletions: Entries | None = None
         self._is_apart = False
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
@@ -160,13 +160,13 @@ class Absence:
         if self._retention_s is not None or self._is_apart:
             self._since = await blocking.run(self._last)
             await blocking.run(self._note_start)
-            self._found = await blocking.run(_FOUND.read, self._repository)
-            self.may_sync = self._found is None and not self._is_apart
+            self._missed_deletions = await blocking.run(_FOUND.read, self._repository)
+            self.may_sync = self._missed_deletions is None and not self._is_apart
             await self.recheck_clock()
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if self._found is not None or self._is_apart or self._is_late() != self.may_sync:
+        if self._missed_deletions is not None or self._is_apart or self._is_late() != self.may_sync:
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.may_sync:
             await self._end("the absence was caused by a wrong clock")
@@ -199,9 +199,9 @@ class Absence:
         if self.may_sync:
             return None
         since = self._no_contact_since or self._since
-        if self._found is None:
+        if self._missed_deletions is None:
             return Return(since, None, (), self._is_apart)
-        paths = [from_key(key) for key in self._found]
+        paths = [from_key(key) for key in self._missed_deletions]
         return Return(since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_apart)
 
     async def require_may_sync(self, *, for_node: bool = False) -> None:
@@ -235,7 +235,7 @@ class Absence:
         if self.may_sync and not self._is_overdue():
             await self.record_peer_contact()
             return
-        if self._found is None:
+        if self._missed_deletions is None:
             remote = dial()
             remote.connection.look_only()
             try:
@@ -255,16 +255,16 @@ class Absence:
         """
         if self.may_sync:
             raise ConflictError("there is nothing to decide: this node is already syncing")
-        if deletes and self._found is None:
+        if deletes and self._missed_deletions is None:
             raise ConflictError(
                 "no other node has responded yet, so the deleted files are not known"
             )
-        if self._is_apart and self._found is None:
+        if self._is_apart and self._missed_deletions is None:
             # Without the comparison, the deletions of each side would remove files of the other.
             raise ConflictError(f"no node of the cluster has responded yet; {_ALONE}")
-        if self._found is not None:
+        if self._missed_deletions is not None:
             await self.record_peer_contact()
-        found = self._found or {}
+        found = self._missed_deletions or {}
         count = await blocking.run(self._delete, found, author) if deletes else 0
         if not deletes:
             await blocking.run(self._keep, found)
@@ -272,23 +272,23 @@ class Absence:
         return count
 
     async def _evaluate(self, node_id: int, found: MissedDeletions) -> None:
-        if self._found is not None or (self.may_sync and not self._is_overdue()):
+        if self._missed_deletions is not None or (self.may_sync and not self._is_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
-        self._found = files or None  # set now, so that no other peer's response ends the absence
+        self._missed_deletions = files or None  # set now, so that no other peer's response ends the absence
         self.may_sync = self.may_sync and not files
         try:
             await blocking.run(self._apply_findings, found, system, files)
         except BaseException:
             if files:
-                self._found = None  # the next connection checks again
+                self._missed_deletions = None  # the next connection checks again
             raise
-        if self._found is None:
+        if self._missed_deletions is None:
             await self.record_peer_contact()
         if self.may_sync:
             return
-        pending = None if self._found is None else self.pending_check()
+        pending = None if self._missed_deletions is None else self.pending_check()
         if pending is not None:  # found by this peer, or by another one meanwhile
             _log.warning(
                 "a user must decide about missed deletions", why=_describe_pending(pending)
@@ -302,7 +302,7 @@ class Absence:
         await self._end("no local file was deleted elsewhere")
 
     async def _end(self, why: str, **counts: int) -> None:
-        self.may_sync, self._found, self._is_apart = True, None, False
+        self.may_sync, self._missed_deletions, self._is_apart = True, None, False
         await blocking.run(end_absence, self._repository)
         _log.info("syncing resumed after a long absence", why=why, **counts)
         await self._record_running()

@@ -142,7 +142,7 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
 
 async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: Returning) -> None:
     def delete(_: object) -> int:
-        wait_until(lambda: away._found)  # the first check is still running when the second ends
+        wait_until(lambda: away._missed_deletions)  # the first check is still running when the second ends
         return 0
 
     away = await node.start()
