@@ -148,7 +148,7 @@ class Absence:
         self._others: frozenset[int] = frozenset()
         self._unreliable_peers: set[int] = set()
         self._missed_deletions: Entries | None = None
-        self._is_apart = False
+        self._is_from_other_cluster = False
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
@@ -156,17 +156,17 @@ class Absence:
 
     async def begin(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
-        self._is_apart = bool(await blocking.run(APART.read, self._repository))
-        if self._retention_s is not None or self._is_apart:
+        self._is_from_other_cluster = bool(await blocking.run(APART.read, self._repository))
+        if self._retention_s is not None or self._is_from_other_cluster:
             self._since = await blocking.run(self._last)
             await blocking.run(self._note_start)
             self._missed_deletions = await blocking.run(_FOUND.read, self._repository)
-            self.may_sync = self._missed_deletions is None and not self._is_apart
+            self.may_sync = self._missed_deletions is None and not self._is_from_other_cluster
             await self.recheck_clock()
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if self._missed_deletions is not None or self._is_apart or self._is_late() != self.may_sync:
+        if self._missed_deletions is not None or self._is_from_other_cluster or self._is_late() != self.may_sync:
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.may_sync:
             await self._end("the absence was caused by a wrong clock")
@@ -200,9 +200,9 @@ class Absence:
             return None
         since = self._no_contact_since or self._since
         if self._missed_deletions is None:
-            return Return(since, None, (), self._is_apart)
+            return Return(since, None, (), self._is_from_other_cluster)
         paths = [from_key(key) for key in self._missed_deletions]
-        return Return(since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_apart)
+        return Return(since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_from_other_cluster)
 
     async def require_may_sync(self, *, for_node: bool = False) -> None:
         """Raise AwayError if this node may not sync yet with a client or another node.
@@ -239,7 +239,7 @@ class Absence:
             remote = dial()
             remote.connection.look_only()
             try:
-                found = await find_deleted(self._repository, remote, apart=self._is_apart)
+                found = await find_deleted(self._repository, remote, apart=self._is_from_other_cluster)
             finally:
                 await remote.close()
             await self._evaluate(node_id, found)
@@ -259,7 +259,7 @@ class Absence:
             raise ConflictError(
                 "no other node has responded yet, so the deleted files are not known"
             )
-        if self._is_apart and self._missed_deletions is None:
+        if self._is_from_other_cluster and self._missed_deletions is None:
             # Without the comparison, the deletions of each side would remove files of the other.
             raise ConflictError(f"no node of the cluster has responded yet; {_ALONE}")
         if self._missed_deletions is not None:
@@ -302,7 +302,7 @@ class Absence:
         await self._end("no local file was deleted elsewhere")
 
     async def _end(self, why: str, **counts: int) -> None:
-        self.may_sync, self._missed_deletions, self._is_apart = True, None, False
+        self.may_sync, self._missed_deletions, self._is_from_other_cluster = True, None, False
         await blocking.run(end_absence, self._repository)
         _log.info("syncing resumed after a long absence", why=why, **counts)
         await self._record_running()
