@@ -247,7 +247,7 @@ class Absence:
         if pending_state is not None:
             raise AwayError(_describe_pending(pending_state))
 
-    async def decide(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
+    async def apply_user_decision(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
 
         Files that the other nodes deleted are either deleted locally too, or restored on all

@@ -134,10 +134,10 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
     with pytest.raises(AwayError) as caught:
         await away.require_may_sync()
     assert "/x" not in caught.value.message  # the caller may lack access to it
-    assert (await away.decide(deletes=True, author=7), files(node.repository)) == (1, {})
+    assert (await away.apply_user_decision(deletes=True, author=7), files(node.repository)) == (1, {})
     assert dots.author_mark(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
     with pytest.raises(ConflictError):
-        await away.decide(deletes=True)
+        await away.apply_user_decision(deletes=True)
 
 
 async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: Returning) -> None:
@@ -159,18 +159,18 @@ async def test_restart_does_not_clear_a_pending_decision(node: Returning) -> Non
     again = await node.start(after_days=0)
     with pytest.raises(AwayError, match="/x"):
         await node.hear(9, SURE)
-    assert await again.decide(deletes=True) == 1
+    assert await again.apply_user_decision(deletes=True) == 1
     assert (await node.start(after_days=0)).may_sync
 
 
 async def test_deleting_is_refused_until_a_peer_has_responded(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(ConflictError, match="no other node"):
-        await away.decide(deletes=True)
-    assert (await away.decide(deletes=False), away.may_sync) == (0, True)
+        await away.apply_user_decision(deletes=True)
+    assert (await away.apply_user_decision(deletes=False), away.may_sync) == (0, True)
     with pytest.raises(AwayError, match="/x"):  # a peer responds after all
         await node.hear(8, node.forgotten())
-    await away.decide(deletes=False)
+    await away.apply_user_decision(deletes=False)
     await node.hear(8, node.forgotten())
 
 
@@ -178,7 +178,7 @@ async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Retur
     APART.write(node.repository, value=True)
     away = await node.start(after_days=0)
     with pytest.raises(ConflictError, match="aeorsync leave"):
-        await away.decide(deletes=False)
+        await away.apply_user_decision(deletes=False)
     assert not away.may_sync
 
 
@@ -196,7 +196,7 @@ async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
     away = await ran_alone(node)
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
-    assert await away.decide(deletes=True) == 1
+    assert await away.apply_user_decision(deletes=True) == 1
 
 
 @pytest.mark.parametrize("is_reached", [True, False])
@@ -247,6 +247,6 @@ async def test_interrupted_absence_check_does_not_restore_a_deleted_key(
         away = await node.start(after_days=0)
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, answer)
-    await away.decide(deletes=False)
+    await away.apply_user_decision(deletes=False)
     with node.repository.view() as view:
         assert view.live_data(to_key(path)) is None
