@@ -242,7 +242,7 @@ class Absence:
                 found = await find_deleted(self._repository, remote, apart=self._is_from_other_cluster)
             finally:
                 await remote.close()
-            await self._evaluate(node_id, found)
+            await self._handle_peer_findings(node_id, found)
         pending_state = self.pending_check()
         if pending_state is not None:
             raise AwayError(_describe_pending(pending_state))
@@ -271,7 +271,7 @@ class Absence:
         await self._end("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
-    async def _evaluate(self, node_id: int, found: MissedDeletions) -> None:
+    async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
         if self._missed_deletions is not None or (self.may_sync and not self._is_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
