@@ -169,7 +169,7 @@ class Absence:
         if self._missed_deletions is not None or self._is_from_other_cluster or self._is_late() != self.may_sync:
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.may_sync:
-            await self._end("the absence was caused by a wrong clock")
+            await self._resume_syncing("the absence was caused by a wrong clock")
             return
         others = await blocking.run(self._linked_members)
         if not others:
@@ -268,7 +268,7 @@ class Absence:
         count = await blocking.run(self._delete, found, author) if deletes else 0
         if not deletes:
             await blocking.run(self._keep, found)
-        await self._end("resolved by a user", deleted=count, returned=len(found) - count)
+        await self._resume_syncing("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
     async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
@@ -299,9 +299,9 @@ class Absence:
             is_patient = self._wall.monotonic() - self._began < RELIABLE_PEER_WAIT_S
             if is_patient and not self._others <= self._unreliable_peers:
                 return
-        await self._end("no local file was deleted elsewhere")
+        await self._resume_syncing("no local file was deleted elsewhere")
 
-    async def _end(self, why: str, **counts: int) -> None:
+    async def _resume_syncing(self, why: str, **counts: int) -> None:
         self.may_sync, self._missed_deletions, self._is_from_other_cluster = True, None, False
         await blocking.run(end_absence, self._repository)
         _log.info("syncing resumed after a long absence", why=why, **counts)
