@@ -216,7 +216,7 @@ class Absence:
                 "again once the deletions that it missed are resolved: on that node, run "
                 "aeorsync status"
             )
-        if for_node and self._is_overdue():
+        if for_node and self._is_peer_contact_overdue():
             if self._held_since is None:
                 self._held_since = self._wall.monotonic()
             if self._wall.monotonic() - self._held_since < RELIABLE_PEER_WAIT_S:
@@ -232,7 +232,7 @@ class Absence:
         Raises AwayError if a user must decide first, or if another node must respond.
         """
         await self.recheck_clock()
-        if self.may_sync and not self._is_overdue():
+        if self.may_sync and not self._is_peer_contact_overdue():
             await self.record_peer_contact()
             return
         if self._missed_deletions is None:
@@ -272,7 +272,7 @@ class Absence:
         return count
 
     async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
-        if self._missed_deletions is not None or (self.may_sync and not self._is_overdue()):
+        if self._missed_deletions is not None or (self.may_sync and not self._is_peer_contact_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
@@ -320,7 +320,7 @@ class Absence:
             with suppress(AeorError):  # the disk is full; at worst the check runs once more
                 await blocking.run(NO_CONTACT_SINCE.remove, self._repository)
 
-    def _is_overdue(self) -> bool:
+    def _is_peer_contact_overdue(self) -> bool:
         """Return whether this node has had no peer contact for the retention time."""
         if self._retention_s is None or self._no_contact_since is None:
             return False
