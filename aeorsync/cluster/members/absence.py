@@ -166,7 +166,7 @@ class Absence:
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if self._missed_deletions is not None or self._is_from_other_cluster or self._is_late() != self.may_sync:
+        if self._missed_deletions is not None or self._is_from_other_cluster or self._was_offline_too_long() != self.may_sync:
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.may_sync:
             await self._resume_syncing("the absence was caused by a wrong clock")
@@ -326,7 +326,7 @@ class Absence:
             return False
         return self._wall.now_ms() - self._no_contact_since >= self._retention_s * 1000
 
-    def _is_late(self) -> bool:
+    def _was_offline_too_long(self) -> bool:
         """Return whether this node did not run for the retention time or longer."""
         if self._retention_s is None or not self._since:
             return False
