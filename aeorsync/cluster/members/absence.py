@@ -158,7 +158,7 @@ class Absence:
         """Load the time of the last run and any pending decision, and check the clock."""
         self._is_from_other_cluster = bool(await blocking.run(APART.read, self._repository))
         if self._retention_s is not None or self._is_from_other_cluster:
-            self._since = await blocking.run(self._last)
+            self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._note_start)
             self._missed_deletions = await blocking.run(_FOUND.read, self._repository)
             self.may_sync = self._missed_deletions is None and not self._is_from_other_cluster
@@ -335,7 +335,7 @@ class Absence:
 
     # Blocking
 
-    def _last(self) -> int:
+    def _read_last_running_time(self) -> int:
         """Return when this node last ran; 0 for never."""
         last = _LAST.read(self._repository)
         if last is None:  # it last ran with a release that did not store this
