@@ -159,7 +159,7 @@ class Absence:
         self._is_from_other_cluster = bool(await blocking.run(APART.read, self._repository))
         if self._retention_s is not None or self._is_from_other_cluster:
             self._since = await blocking.run(self._read_last_running_time)
-            await blocking.run(self._note_start)
+            await blocking.run(self._record_start_without_contact)
             self._missed_deletions = await blocking.run(_FOUND.read, self._repository)
             self.may_sync = self._missed_deletions is None and not self._is_from_other_cluster
             await self.recheck_clock()
@@ -342,7 +342,7 @@ class Absence:
             return wall_ms(self._repository.head.stamp)
         return last
 
-    def _note_start(self) -> None:
+    def _record_start_without_contact(self) -> None:
         """Record that this node has not contacted a peer yet, if it has any."""
         self._no_contact_since = NO_CONTACT_SINCE.read(self._repository)
         with suppress(AeorError):  # a full disk, or a damaged record that a peer will repair
