@@ -265,7 +265,7 @@ class Absence:
         if self._missed_deletions is not None:
             await self.record_peer_contact()
         found = self._missed_deletions or {}
-        count = await blocking.run(self._delete, found, author) if deletes else 0
+        count = await blocking.run(self._delete_entries, found, author) if deletes else 0
         if not deletes:
             await blocking.run(self._keep, found)
         await self._resume_syncing("resolved by a user", deleted=count, returned=len(found) - count)
@@ -365,12 +365,12 @@ class Absence:
             self._repository.remove_tombstones(
                 found.obsolete_tombstones[at : at + _BATCH]
             ).result()
-        self._delete(system)
+        self._delete_entries(system)
         if files:
             _DELETIONS.write(self._repository, found.deletions)
             _FOUND.write(self._repository, files)
 
-    def _delete(self, entries: Entries, author: int = NO_AUTHOR) -> int:
+    def _delete_entries(self, entries: Entries, author: int = NO_AUTHOR) -> int:
         """Delete the entries that have not changed since they were found; return how many."""
         items = list(entries.items())
         count = 0

@@ -146,7 +146,7 @@ async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: 
         return 0
 
     away = await node.start()
-    away._delete = delete
+    away._delete_entries = delete
     looks = node.hear(8, SURE), node.hear(9, node.forgotten())
     ends = await asyncio.gather(*looks, return_exceptions=True)
     assert ([type(end) for end in ends], away.may_sync) == ([AwayError, AwayError], False)
@@ -239,10 +239,10 @@ async def test_interrupted_absence_check_does_not_restore_a_deleted_key(
     path = old_key(node)
     answer = MissedDeletions(node.forgotten(path).entries | node.forgotten().entries)
     away = await node.start()
-    away._delete = Mock(side_effect=UnavailableError("the disk is full"))
+    away._delete_entries = Mock(side_effect=UnavailableError("the disk is full"))
     with pytest.raises(UnavailableError, match="full"):
         await node.hear(8, answer)
-    del away._delete
+    del away._delete_entries
     if restarts:
         away = await node.start(after_days=0)
     with pytest.raises(AwayError, match="/x"):
