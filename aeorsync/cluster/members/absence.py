@@ -267,7 +267,7 @@ class Absence:
         found = self._missed_deletions or {}
         count = await blocking.run(self._delete_entries, found, author) if deletes else 0
         if not deletes:
-            await blocking.run(self._keep, found)
+            await blocking.run(self._revive_entries, found)
         await self._resume_syncing("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
@@ -379,7 +379,7 @@ class Absence:
             count += self._repository.commit(operation, Intent(author)).result()
         return count
 
-    def _keep(self, entries: Entries) -> None:
+    def _revive_entries(self, entries: Entries) -> None:
         """Rewrite entries so that they supersede the deletions found on a peer."""
         seen = _DELETIONS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
