@@ -153,13 +153,13 @@ class TombstonePolls:
             return
         before = {} if published is None else published.held
         held = {
-            one.id: before.get(one.id) or self._held(one) for one in queries if one.tombstones
+            one.id: before.get(one.id) or self._local_path_states(one) for one in queries if one.tombstones
         }
         replies = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
         if replies != published:
             self._write(ANSWERS, replies)
 
-    def _held(self, query: TombstoneQuery) -> bytes:
+    def _local_path_states(self, query: TombstoneQuery) -> bytes:
         paths = {path for path, _ in query.tombstones}
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
