@@ -194,9 +194,9 @@ class TombstonePolls:
         known = members | self._members.gone()
         if not all(replies[node].members <= known for node in asked):
             return []
-        return self._droppable(poll.asked, poll.first, held, unacknowledged)
+        return self._droppable_tombstones(poll.asked, poll.first, held, unacknowledged)
 
-    def _droppable(
+    def _droppable_tombstones(
         self,
         asked: Sequence[UnacknowledgedTombstone],
         first: Mapping[int, bytes],
