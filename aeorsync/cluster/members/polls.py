@@ -133,7 +133,7 @@ class TombstonePolls:
 
     def read_replies(self) -> dict[int, TombstoneReplies]:
         """Return the latest replies of the partial replicas, by node id."""
-        return self._read(ANSWERS, TombstoneReplies)
+        return self._read_records(ANSWERS, TombstoneReplies)
 
     def reply_to_queries(self) -> None:
         """Reply to all queries if this node is a partial replica; durable on return."""
@@ -147,7 +147,7 @@ class TombstonePolls:
         published = self.read_replies().get(self._node)
         if published is None and not sources:
             return
-        queries = self._read(QUESTIONS, TombstoneQuery).values() if sources else ()
+        queries = self._read_records(QUESTIONS, TombstoneQuery).values() if sources else ()
         # A file in transit is not stored yet, although its sender may already have acknowledged.
         if not self._is_quiet():
             return
@@ -224,7 +224,7 @@ class TombstonePolls:
         """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None
         if not asked:
-            standing = self._read(QUESTIONS, TombstoneQuery).get(self._node)
+            standing = self._read_records(QUESTIONS, TombstoneQuery).get(self._node)
             if standing is not None and standing.tombstones:
                 self._write(QUESTIONS, TombstoneQuery(self._node, b"", []))
             return
@@ -234,7 +234,7 @@ class TombstonePolls:
         self._write(QUESTIONS, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _Poll(mark, asked, members, first)
 
-    def _read(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
+    def _read_records(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
         """Return the records in a folder, except those in conflict after a restore."""
         found = {}
         with self._repository.view() as view:
