@@ -157,7 +157,7 @@ class TombstonePolls:
         }
         replies = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
         if replies != published:
-            self._write(ANSWERS, replies)
+            self._write_record(ANSWERS, replies)
 
     def _local_path_states(self, query: TombstoneQuery) -> bytes:
         paths = {path for path, _ in query.tombstones}
@@ -226,12 +226,12 @@ class TombstonePolls:
         if not asked:
             standing = self._read_records(QUESTIONS, TombstoneQuery).get(self._node)
             if standing is not None and standing.tombstones:
-                self._write(QUESTIONS, TombstoneQuery(self._node, b"", []))
+                self._write_record(QUESTIONS, TombstoneQuery(self._node, b"", []))
             return
         head = self._repository.head
         tombstones = [(_hash(one.key), _hash(encode_entry(one.entry))) for one in asked]
         mark = _hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
-        self._write(QUESTIONS, TombstoneQuery(self._node, mark, tombstones))
+        self._write_record(QUESTIONS, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _Poll(mark, asked, members, first)
 
     def _read_records(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
@@ -248,7 +248,7 @@ class TombstonePolls:
                         found[record.node_id] = record
         return found
 
-    def _write(self, folder: TreePath, record: TombstoneQuery | TombstoneReplies) -> None:
+    def _write_record(self, folder: TreePath, record: TombstoneQuery | TombstoneReplies) -> None:
         content = self._repository.store_bytes(msgspec.msgpack.encode(record))
         path, file = join(folder, str(self._node)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, file)).result()
