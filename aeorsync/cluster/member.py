@@ -254,7 +254,7 @@ class Member:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
             await self.roster.refuse_removed(node_id)
-            await blocking.run(self.roster.parted.remove, node_id)
+            await blocking.run(self.roster.disconnected_nodes.remove, node_id)
         return await self.links.add(address, {**changes, "meshed": False}, node_id)
 
     async def add_peers(self, addresses: Sequence[str]) -> None:
@@ -328,7 +328,7 @@ class Member:
         The mesh does not recreate the link until a user adds it again.
         """
         peer_id = self.links.require(node_id).record.peer_id
-        await blocking.run(self.roster.parted.add, peer_id, Remover.HERE)
+        await blocking.run(self.roster.disconnected_nodes.add, peer_id, Remover.HERE)
         record = await self.links.remove_by_node_id(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
@@ -339,7 +339,7 @@ class Member:
 
         Returns its record; None when there was no link to that node.
         """
-        await blocking.run(self.roster.parted.add, node_id, Remover.THERE)
+        await blocking.run(self.roster.disconnected_nodes.add, node_id, Remover.THERE)
         return await self.links.remove_by_node_id(node_id)
 
     async def trigger_sync(

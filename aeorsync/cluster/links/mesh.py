@@ -206,10 +206,10 @@ class Mesh:
 
     async def _allow_reconnecting(self, callers: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""
-        parted = await blocking.run(self._roster.parted.all)
+        parted = await blocking.run(self._roster.disconnected_nodes.all)
         for node_id in callers:
             if parted.get(node_id) is Remover.THERE:
-                await blocking.run(self._roster.parted.remove, node_id)
+                await blocking.run(self._roster.disconnected_nodes.remove, node_id)
 
     # Members without a link
 

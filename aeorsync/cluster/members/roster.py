@@ -70,7 +70,7 @@ class Roster:
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeMetadataStore(repository, own)
-        self.parted = UnlinkedNodes(repository)
+        self.disconnected_nodes = UnlinkedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())
@@ -131,7 +131,7 @@ class Roster:
         """
         facts = await blocking.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
-        parted = await blocking.run(self.parted.all)
+        parted = await blocking.run(self.disconnected_nodes.all)
         beyond = known - await self.unfiltered_group()
         return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
 
