@@ -127,7 +127,7 @@ class Authenticator:
             await roster.refuse_removed(node_id)
             run = caller_run_id(scope)
             if run is not None:
-                roster.twins.record_request(node_id, run)
+                roster.duplicates.record_request(node_id, run)
             # An open event stream is rechecked periodically even if its client is frozen.
             if "recheck" not in scope:
                 self.node.member.links.record_incoming_request(node_id)

@@ -80,7 +80,7 @@ class Roster:
         self._known_age = 0
         self._loop = asyncio.get_running_loop()
         self._moved = asyncio.Event()
-        self.twins = DuplicateNodes(self._loop.time)
+        self.duplicates = DuplicateNodes(self._loop.time)
         repository.watch_records(self._count, MEMBERS)
         repository.watch_records(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
 
