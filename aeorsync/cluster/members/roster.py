@@ -76,7 +76,7 @@ class Roster:
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())
         self._known: dict[int, Membership] = {}
         # The writer thread increments this before the caller that changed a record resumes.
-        self._age = 1
+        self._generation = 1
         self._known_age = 0
         self._loop = asyncio.get_running_loop()
         self._moved = asyncio.Event()
@@ -94,8 +94,8 @@ class Roster:
 
     async def members(self) -> dict[int, Membership]:
         """Return all members by node id, including removed ones."""
-        if self._known_age != self._age:
-            age = self._age
+        if self._known_age != self._generation:
+            age = self._generation
             self._known = await blocking.run(self._records.all)
             self._known_age = age
         return self._known
@@ -193,7 +193,7 @@ class Roster:
         return (await self.members())[node_id]
 
     def _count(self, _: list[Change]) -> None:
-        self._age += 1
+        self._generation += 1
 
     def _on_members_changed(self, _: list[Change]) -> None:
         # If the event loop is closed, no task waits for this.
