@@ -77,7 +77,7 @@ class Roster:
         self._known: dict[int, Membership] = {}
         # The writer thread increments this before the caller that changed a record resumes.
         self._generation = 1
-        self._known_age = 0
+        self._cached_generation = 0
         self._loop = asyncio.get_running_loop()
         self._moved = asyncio.Event()
         self.duplicates = DuplicateNodes(self._loop.time)
@@ -94,10 +94,10 @@ class Roster:
 
     async def members(self) -> dict[int, Membership]:
         """Return all members by node id, including removed ones."""
-        if self._known_age != self._generation:
+        if self._cached_generation != self._generation:
             age = self._generation
             self._known = await blocking.run(self._records.all)
-            self._known_age = age
+            self._cached_generation = age
         return self._known
 
     async def removed(self) -> set[int]:
@@ -155,7 +155,7 @@ class Roster:
         known = await self.members()
         if not known.keys() >= {*pair}:
             await blocking.run(self._records.write, pair)
-            self._known_age = 0  # members of a cluster that this node had left may count again
+            self._cached_generation = 0  # members of a cluster that this node had left may count again
         if not self.facts.is_told:
             await blocking.run(self.facts.tell)
 
