@@ -79,7 +79,7 @@ class Roster:
         self._generation = 1
         self._cached_generation = 0
         self._loop = asyncio.get_running_loop()
-        self._moved = asyncio.Event()
+        self._changed = asyncio.Event()
         self.duplicates = DuplicateNodes(self._loop.time)
         repository.watch_records(self._count, MEMBERS)
         repository.watch_records(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
@@ -137,12 +137,12 @@ class Roster:
 
     async def changed(self) -> None:
         """Wait for a change of members, their metadata or revocations since the last call."""
-        await self._moved.wait()
-        self._moved.clear()
+        await self._changed.wait()
+        self._changed.clear()
 
     def notify_changed(self) -> None:
         """Wake the caller of `changed`."""
-        self._moved.set()
+        self._changed.set()
 
     async def admit(self, node_id: int) -> None:
         """Record a node, and this node, as members if they are not yet; durable on return.
@@ -198,7 +198,7 @@ class Roster:
     def _on_members_changed(self, _: list[Change]) -> None:
         # If the event loop is closed, no task waits for this.
         with suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(self._moved.set)
+            self._loop.call_soon_threadsafe(self._changed.set)
 
 
 @dataclass(slots=True)
