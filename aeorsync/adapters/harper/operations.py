@@ -389,7 +389,7 @@ def scheme_of(call: Call) -> str:
 async def find_node(call: Call, name: str) -> int | None:
     """Return the id of the node with this name or address, or None if it is unknown."""
     node = call.node
-    removed = await node.member.roster.removed()
+    removed = await node.member.roster.removed_ids()
     facts = await blocking.run(node.member.roster.facts.all)
     known: dict[int, set[str]] = {}
     labels = {peer.node_id: peer.label for peer in node.member.peers() if peer.label}

@@ -182,7 +182,7 @@ async def _nodes(call: Call) -> _Nodes:
     """Return node names and zones. Removed nodes are marked, since names can be reused."""
     names = await blocking.run(call.node.member.node_names)
     facts = await blocking.run(call.node.member.roster.facts.all)
-    gone = await call.node.member.roster.removed()
+    gone = await call.node.member.roster.removed_ids()
     return _Nodes(
         {node: f"{name} (removed)" if node in gone else name for node, name in names.items()},
         {fact.zone for node, fact in facts.items() if node not in gone},

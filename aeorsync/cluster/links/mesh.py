@@ -85,7 +85,7 @@ class Mesh:
             linked = (link.record.node_id for link in self._links.all.values())
             await self._roster.restore_left([node for node in linked if node is not None])
             await self._replace_leaving_peers()
-            for node_id in await self._roster.removed():
+            for node_id in await self._roster.removed_ids():
                 while await self._links.remove_by_node_id(node_id) is not None:
                     pass
             pause = await self._reconcile() if self._roster.facts.own else None

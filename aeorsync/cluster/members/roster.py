@@ -100,7 +100,7 @@ class Roster:
             self._cached_generation = age
         return self._known
 
-    async def removed(self) -> set[int]:
+    async def removed_ids(self) -> set[int]:
         """Return the node ids of removed members."""
         return {member.node_id for member in (await self.members()).values() if member.is_removed}
 
@@ -133,7 +133,7 @@ class Roster:
         known = set(facts).union(*(one.limited for one in facts.values()))
         parted = await blocking.run(self.disconnected_nodes.all)
         beyond = known - await self.unfiltered_group()
-        return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
+        return set(node_ids).difference(beyond, parted, await self.removed_ids(), [self.node_id])
 
     async def changed(self) -> None:
         """Wait for a change of members, their metadata or revocations since the last call."""
