@@ -212,7 +212,7 @@ class Member:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         reason = self.rejection.reason or self.roles.refusal()
         writers = () if reason else self._context.repository.policies.at(path).writers
-        if not writers or has_writer(writers, self.roster.gone() | self.roles.leaving()):
+        if not writers or has_writer(writers, self.roster.departed_ids() | self.roles.leaving()):
             return reason
         return (
             "no node that is allowed to write to this folder is left in the cluster, and the "

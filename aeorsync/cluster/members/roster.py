@@ -104,7 +104,7 @@ class Roster:
         """Return the node ids of removed members."""
         return {member.node_id for member in (await self.members()).values() if member.is_removed}
 
-    def gone(self) -> frozenset[int]:
+    def departed_ids(self) -> frozenset[int]:
         """Return the members that were removed or left behind. Blocking; thread-safe."""
         return self._gone.now()
 
