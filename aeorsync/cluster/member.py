@@ -314,7 +314,7 @@ class Member:
         self, address: str, terms: PeerSettings, node_id: int | None
     ) -> PeerState:
         """Call `admit` for a node that is joining through this node."""
-        members = await self.roster.present()
+        members = await self.roster.current_ids()
         peer = await self.admit_and_connect(address, terms, node_id)
         if peer.node_id not in members:
             # Skip the check for missed deletions: the new node cannot respond until it has the

@@ -142,7 +142,7 @@ class Joiner:
             token = await token_for(address, secret, dial)
         remote = dial(address, lambda: token)
         try:
-            is_alone = await self.member.roster.present() <= {self.member.node_id}
+            is_alone = await self.member.roster.current_ids() <= {self.member.node_id}
             with as_startup_errors():
                 may_invite = (is_host or not is_alone) and await _is_standalone(remote)
             if may_invite:
@@ -254,7 +254,7 @@ class Joiner:
             # A busy node may be processing this same request, if it was sent twice.
             has_response = bool(error.told) and not isinstance(error, BusyError)
             is_refused = has_response or isinstance(error, NotFoundError)
-            if is_refused and node_id not in await self.member.roster.present():
+            if is_refused and node_id not in await self.member.roster.current_ids():
                 if stored.id in before:
                     old = changed_fields(stored, msgspec.structs.asdict(before[stored.id]))
                     await links.change(node_id, old, None)

@@ -258,7 +258,7 @@ class Admin:
         if not addresses:
             return []
         member = self._node.member
-        others = await member.roster.present() - {member.node_id}
+        others = await member.roster.current_ids() - {member.node_id}
         places = await asyncio.gather(*map(member.links.discovery.find_member_address, others))
         urls = [*(one.address for one in member.peers()), *filter(None, places)]
         known = {urlsplit(url).netloc: url for url in urls}

@@ -68,7 +68,7 @@ async def show_authority(call: Call) -> Response:
 async def list_certificates(call: Call) -> Json[CertificatesReply]:
     """List the certificates of the members."""
     node = call.node
-    known = {node.member.node_id, *await node.member.roster.present()}
+    known = {node.member.node_id, *await node.member.roster.current_ids()}
     names = await blocking.run(node.member.node_names)
     reply = CertificatesReply(
         fingerprint=(await blocking.run(get_cluster_ca, node.signing_key)).fingerprint,

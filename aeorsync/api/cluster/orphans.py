@@ -34,7 +34,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     permissions.reject_peer(call, "cannot list the orphans of a node")
     node, node_id = call.node, parse_id(call.request.path_params["node_id"])
     member = node.member
-    if node_id not in {member.node_id, *await member.roster.present()}:
+    if node_id not in {member.node_id, *await member.roster.current_ids()}:
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     found = await blocking.run(find_orphans, node.repository, node_id)
     names = await blocking.run(member.node_names)

@@ -159,7 +159,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     """Get which nodes store the content of which files."""
     text = Query.from_call(call).text("path")
     path = None if text is None else parse(text)
-    present = await call.node.member.roster.present()
+    present = await call.node.member.roster.current_ids()
     reply = await blocking.run(_placement, call.node, present, path)
     return list_response(call, reply, lambda one: one.folders[0])
 

@@ -143,7 +143,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.conflicts is not UNSET:
         settings["conflicts"] = _conflicts(request.conflicts)
     if request.writers is not UNSET:
-        there = sorted(await call.node.member.roster.present())
+        there = sorted(await call.node.member.roster.current_ids())
         known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *there)}
         settings["writers"] = _resolve_writer_ids(request.writers, known)
     if request.copies is not UNSET:

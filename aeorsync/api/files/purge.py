@@ -190,7 +190,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
 async def list_purges(call: Call) -> Json[PurgesReply]:
     """List purges and the nodes that have not completed them."""
     node = call.node
-    members = await node.member.roster.present()
+    members = await node.member.roster.current_ids()
     filtered = (await node.member.guarantees.voters()).filtered
     reply = await blocking.run(_purge_states, node, members | {node.member.node_id}, filtered)
     return list_response(call, reply, lambda one: one.id)

@@ -337,7 +337,7 @@ class OwnVote:
 
     async def voting_status(self) -> Standing:
         """Return the voting status that this node reports to peers."""
-        members = await self._roster.present()
+        members = await self._roster.current_ids()
         return Standing(await self.is_voting(), sorted(members))
 
     async def suspend(self) -> None:
@@ -377,7 +377,7 @@ class OwnVote:
         """
         facts, linked = await blocking.run(self._roster.facts.all), self._linked()
         meshed = {node for node, fact in facts.items() if fact.topology is Topology.MESH}
-        present, own = await self._roster.present(), self._roster.node_id
+        present, own = await self._roster.current_ids(), self._roster.node_id
         return {node for node in present - {own} if node in linked or {node, own} <= meshed}
 
     async def start_voting_if_ready(self) -> None:
@@ -393,7 +393,7 @@ class OwnVote:
             proven = self._pulled_from & self._positions.voting_nodes() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
             # If all voters were removed, no majority can hold any other writes.
-            known = await self._roster.present() - {self._roster.node_id}
+            known = await self._roster.current_ids() - {self._roster.node_id}
             is_enough = is_enough or known <= joining & self._pulled_from
             if self._has_crashed and not self._positions.voting_nodes() & known:
                 is_enough = is_enough or 2 * len(self._pulled_from & known) + 2 > len(known) + 1

@@ -109,7 +109,7 @@ class Mesh:
 
     async def _replace_leaving_peers(self) -> None:
         """Link to a remaining node if the topology is explicit and all peers are leaving."""
-        own, present = self._roster.facts.own, await self._roster.present()
+        own, present = self._roster.facts.own, await self._roster.current_ids()
         if own is None or own.topology is not Topology.EXPLICIT or not self._links.all:
             return
         staying = present - await blocking.run(self._leaving)

@@ -108,7 +108,7 @@ class Roster:
         """Return the members that were removed or left behind. Blocking; thread-safe."""
         return self._gone.now()
 
-    async def present(self) -> frozenset[int]:
+    async def current_ids(self) -> frozenset[int]:
         """Return the node ids of all members that were not removed."""
         known = await self.members()
         return frozenset(node for node, member in known.items() if not member.is_removed)
