@@ -116,7 +116,7 @@ class Mesh:
         linked = {link.record.node_id for link in self._links.all.values()}
         if None in linked or linked & staying:
             return
-        others = await self._roster.linkable(staying & await self._roster.unfiltered_group())
+        others = await self._roster.auto_connectable_ids(staying & await self._roster.unfiltered_group())
         successor = min(others | {self._context.node_id})
         if successor == self._context.node_id:
             return
@@ -151,7 +151,7 @@ class Mesh:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         callers, self._recent_callers = self._recent_callers, set()
         await self._allow_reconnecting(callers)
-        wanted = await self._roster.linkable(
+        wanted = await self._roster.auto_connectable_ids(
             node_id
             for node_id in members.keys() & facts.keys()
             if facts[node_id].topology is Topology.MESH and self._links.by_node_id(node_id) is None

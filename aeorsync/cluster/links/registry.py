@@ -291,7 +291,7 @@ class LinkRegistry:
                 if unanswered or not known.is_active:
                     settings |= _safe_address_changes(known.record, address)
                 await self._apply_changes(known, settings)
-            elif node_id in await self._roster.linkable(await self._roster.current_ids()):
+            elif node_id in await self._roster.auto_connectable_ids(await self._roster.current_ids()):
                 await self._add(address, settings, node_id)
             for link in here:
                 if link in unanswered or (link is not known and self._is_abandoned(link)):

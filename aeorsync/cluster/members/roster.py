@@ -122,7 +122,7 @@ class Roster:
             {node_id: fact.limited for node_id, fact in facts.items()},
         )
 
-    async def linkable(self, node_ids: Iterable[int]) -> set[int]:
+    async def auto_connectable_ids(self, node_ids: Iterable[int]) -> set[int]:
         """Return those of the given nodes that may be linked automatically.
 
         Such a node was not removed, its link was not removed, and a link to it would bypass no
