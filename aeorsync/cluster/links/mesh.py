@@ -83,7 +83,7 @@ class Mesh:
         while True:
             self._disconnect_revoked()
             linked = (link.record.node_id for link in self._links.all.values())
-            await self._roster.restore_left([node for node in linked if node is not None])
+            await self._roster.restore_former_members([node for node in linked if node is not None])
             await self._replace_leaving_peers()
             for node_id in await self._roster.removed_ids():
                 while await self._links.remove_by_node_id(node_id) is not None:

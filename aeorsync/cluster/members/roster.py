@@ -159,7 +159,7 @@ class Roster:
         if not self.facts.is_told:
             await blocking.run(self.facts.tell)
 
-    async def restore_left(self, linked: Collection[int]) -> None:
+    async def restore_former_members(self, linked: Collection[int]) -> None:
         """Restore the members of a former cluster if this node is linked to one of them."""
         with suppress(AeorError):  # on a full disk, the next call tries again
             await blocking.run(self._records.restore_if_met, linked)
