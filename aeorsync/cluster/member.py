@@ -253,7 +253,7 @@ class Member:
         if node_id == self.node_id:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
-            await self.roster.refuse_removed(node_id)
+            await self.roster.reject_if_removed(node_id)
             await blocking.run(self.roster.disconnected_nodes.remove, node_id)
         return await self.links.add(address, {**changes, "meshed": False}, node_id)
 

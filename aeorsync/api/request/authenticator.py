@@ -124,7 +124,7 @@ class Authenticator:
         if node_id is not None:
             roster = self.node.member.roster
             roster.revocations.reject_if_revoked(node_id, caller_certificate(scope))
-            await roster.refuse_removed(node_id)
+            await roster.reject_if_removed(node_id)
             run = caller_run_id(scope)
             if run is not None:
                 roster.duplicates.record_request(node_id, run)

@@ -151,7 +151,7 @@ class Roster:
         """
         pair = (self.node_id, node_id)
         for node in pair:
-            await self.refuse_removed(node)
+            await self.reject_if_removed(node)
         known = await self.members()
         if not known.keys() >= {*pair}:
             await blocking.run(self._records.write, pair)
@@ -169,7 +169,7 @@ class Roster:
         member = (await self.members()).get(node_id)
         return member is not None and member.is_removed
 
-    async def refuse_removed(self, node_id: int) -> None:
+    async def reject_if_removed(self, node_id: int) -> None:
         """Raise RemovedError if a node was removed from the cluster.
 
         RevokedError if its certificate was revoked, and it has shown no newer one.
