@@ -136,7 +136,7 @@ class Member:
             repository,
             self.node_id,
             wall,
-            lambda to: self.roster.introduce(dial(to, mint), advertised_url),
+            lambda to: self.roster.add_identity_headers(dial(to, mint), advertised_url),
             sync_interval_s,
             jitter,
             stats,

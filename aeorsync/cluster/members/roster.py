@@ -84,7 +84,7 @@ class Roster:
         repository.watch_records(self._count, MEMBERS)
         repository.watch_records(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
 
-    def introduce(self, remote: PeerClient, at: str | None) -> PeerClient:
+    def add_identity_headers(self, remote: PeerClient, at: str | None) -> PeerClient:
         """Make all requests of ``remote`` identify this node, and return ``remote``.
 
         For ``at``, see `wire.headers.CALLER_URL_HEADER`.
