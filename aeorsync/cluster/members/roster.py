@@ -81,7 +81,7 @@ class Roster:
         self._loop = asyncio.get_running_loop()
         self._changed = asyncio.Event()
         self.duplicates = DuplicateNodes(self._loop.time)
-        repository.watch_records(self._count, MEMBERS)
+        repository.watch_records(self._invalidate_cache, MEMBERS)
         repository.watch_records(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
 
     def add_identity_headers(self, remote: PeerClient, at: str | None) -> PeerClient:
@@ -192,7 +192,7 @@ class Roster:
             await blocking.run(self._records.remove, node_id, by)
         return (await self.members())[node_id]
 
-    def _count(self, _: list[Change]) -> None:
+    def _invalidate_cache(self, _: list[Change]) -> None:
         self._generation += 1
 
     def _on_members_changed(self, _: list[Change]) -> None:
