@@ -205,7 +205,7 @@ class Member:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
             await blocking.run(self.roles.all)
-        await self.rejection.renew()
+        await self.rejection.refresh_from_shared_store()
         return self.rejection.reason or self.roles.refusal()
 
     def write_rejection_reason_at(self, path: TreePath) -> str | None:

@@ -305,7 +305,7 @@ class RejectionState:
         """Read whether this node was removed."""
         self._is_removed = await blocking.run(self._was_removed)
 
-    async def renew(self) -> None:
+    async def refresh_from_shared_store(self) -> None:
         """Load a removal that another process recorded in this node's shared store."""
         now = asyncio.get_running_loop().time()
         if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:

@@ -113,7 +113,7 @@ async def test_another_process_of_the_same_store_learns_of_a_removal(
 ) -> None:
     monkeypatch.setattr(type(ours.store), "is_shared", True)
     other, caretaker = await after(ours), await after(ours, said(RemovedError))
-    await other.renew()
+    await other.refresh_from_shared_store()
     assert other.reason == caretaker.reason
 
 
