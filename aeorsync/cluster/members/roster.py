@@ -322,7 +322,7 @@ class RejectionState:
             _log.error("this node no longer accepts writes", reason=_REASONS[kind], said_by=peer)
         until = error.details.get("revoked_until")
         if isinstance(until, int):
-            await blocking.run(self._note_revoked, until)
+            await blocking.run(self._record_revocation, until)
         if kind is not RemovedError:
             self._reasons_by_peer[peer] = _REASONS[kind]
         elif not self._is_removed:
@@ -333,7 +333,7 @@ class RejectionState:
         """Record that a peer accepts this node."""
         self._reasons_by_peer.pop(peer, None)
 
-    def _note_revoked(self, until: int) -> None:
+    def _record_revocation(self, until: int) -> None:
         if until > (REVOKED_UNTIL.read(self._repository) or 0):
             REVOKED_UNTIL.write(self._repository, until)
 
