@@ -66,7 +66,7 @@ class ForgetPlan:
             was restored from an older copy.
         droppable: The first `BATCH` tombstones that can be dropped.
         waiting: Number of old tombstones that some node has not acknowledged.
-        unheard: The first `MAX_POLLED` waiting tombstones that a poll can decide.
+        pollable: The first `MAX_POLLED` waiting tombstones that a poll can decide.
         members: The members that were not removed.
     """
 
@@ -75,7 +75,7 @@ class ForgetPlan:
     is_retracted: bool
     droppable: Sequence[tuple[bytes, Entry]]
     waiting: int
-    unheard: Sequence[UnacknowledgedTombstone]
+    pollable: Sequence[UnacknowledgedTombstone]
     members: frozenset[int]
 
 
@@ -169,11 +169,11 @@ class TombstoneCollector:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.reply_to_queries()
         free = [
-            (one.key, one.entry) for one in self._polls.advance(plan.unheard, plan.members)
+            (one.key, one.entry) for one in self._polls.advance(plan.pollable, plan.members)
         ]
         if (
             abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
-            and not plan.unheard
+            and not plan.pollable
         ):
             self._polls.kept.clear()
             self._kept_since = self._wall.now_ms()
