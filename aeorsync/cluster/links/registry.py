@@ -99,7 +99,7 @@ class LinkRegistry:
         """Run the stored links, and from now on those that are added."""
         async with self._lock:
             self._supervisor = supervisor
-            for record in await blocking.run(self._store.links):
+            for record in await blocking.run(self._store.load_all):
                 if record.id not in self.all:
                     self._create_connection(record)
             for link in self.all.values():

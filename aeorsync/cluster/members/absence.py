@@ -352,7 +352,7 @@ class Absence:
 
     def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
-        return self._other_members() if LinkStore(self._repository).links() else frozenset()
+        return self._other_members() if LinkStore(self._repository).load_all() else frozenset()
 
     def _other_members(self) -> frozenset[int]:
         members = Members(self._repository).all().values()

@@ -258,7 +258,7 @@ def contents_of_cluster(repository: Repository) -> ClusterContents:
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
-        linked=tuple(link.address for link in LinkStore(repository).links()),
+        linked=tuple(link.address for link in LinkStore(repository).load_all()),
     )
 
 

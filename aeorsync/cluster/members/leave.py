@@ -38,7 +38,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     folder.remove_granted_join()
     key = replace_key_on_leave(folder, repository)
     store = LinkStore(repository)
-    for link in store.links():
+    for link in store.load_all():
         store.remove(link)
     removed_peers = UnlinkedNodes(repository)
     for node_id in removed_peers.all():

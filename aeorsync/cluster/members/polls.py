@@ -139,7 +139,7 @@ class TombstonePolls:
         """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
             link.node_id
-            for link in LinkStore(self._repository).links()
+            for link in LinkStore(self._repository).load_all()
             if link.node_id
             and link.has_local_filter
             and not (link.given_paths or link.given_excludes)

@@ -224,7 +224,7 @@ class LinkStore:
         """Store them as local records of ``repository``."""
         self._repository = repository
 
-    def links(self) -> list[LinkRecord]:
+    def load_all(self) -> list[LinkRecord]:
         """Return all links, oldest first."""
         notes = _LINKS.all(self._repository).values()
         return sorted(map(_read, notes), key=lambda record: (record.added_at, record.id))

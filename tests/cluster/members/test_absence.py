@@ -71,7 +71,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
 async def test_no_check_is_needed_within_the_retention_or_without_peers(node: Returning) -> None:
     assert (await node.start(after_days=29)).may_sync
     book = LinkStore(node.repository)
-    book.remove(book.links()[0])
+    book.remove(book.load_all()[0])
     assert (await node.start()).may_sync
 
 

@@ -101,7 +101,7 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
     second = LinkRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
     book.save(second)
     book.save(first)
-    assert book.links() == [first, second]
+    assert book.load_all() == [first, second]
     cursor = CursorRecord(node_id=5, database=6, sync_paths=("/x/**",), cursor="c", synced_at=7)
     book.save_cursor(second, cursor)
     assert book.cursor(second) == cursor
@@ -110,7 +110,7 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
     book.drop_cursor(first)
     assert book.cursor(first) is None
     book.remove(second)
-    assert book.links() == [first]
+    assert book.load_all() == [first]
     assert book.cursor(second) is None
 
 
@@ -122,7 +122,7 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
     changed = {**plain, "id": 2, "compression": "gzip", "bandwidth_limit": 500}
     for record in (plain, changed):
         ours.set_note("links", str(record["id"]), msgspec.msgpack.encode(record))
-    first, second = book.links()
+    first, second = book.load_all()
     assert (first.compression, first.bandwidth_limit) == (None, None)
     assert (second.compression, second.bandwidth_limit) == (Encoding.GZIP, 500)
 
@@ -130,4 +130,4 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
 def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
     link = LinkRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
     LinkStore(ours).save(link)
-    assert LinkStore(ours).links() == [link]
+    assert LinkStore(ours).load_all() == [link]
