@@ -122,7 +122,7 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await blocking.run(LinkStore(context.repository).pushed, context.link)
+    mark = await blocking.run(LinkStore(context.repository).push_position, context.link)
     if mark is not None and not mark.can_resume(context.link, context.database):
         mark = None
     push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)

@@ -44,7 +44,7 @@ def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> P
 
 
 def is_recorded(ours: Repository, peer: FakePeer) -> bool:
-    return LinkStore(ours).pushed(context(ours, peer).link) is not None
+    return LinkStore(ours).push_position(context(ours, peer).link) is not None
 
 
 def test_push_sends_all_pages_and_the_next_push_needs_one_request(

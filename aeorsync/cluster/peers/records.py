@@ -253,7 +253,7 @@ class LinkStore:
         """Remove the pull cursor, so that the next pull starts over; durable on return."""
         _CURSORS.at(str(link.id)).remove(self._repository)
 
-    def pushed(self, link: LinkRecord) -> PushRecord | None:
+    def push_position(self, link: LinkRecord) -> PushRecord | None:
         """Return how far this node has pushed to the peer; None if it never did."""
         return _PUSHES.at(str(link.id)).read(self._repository)
 
