@@ -388,7 +388,7 @@ def _save_push_position(context: PeerContext, reply: OfferReply, cursor: Cursor)
         receipt=reply.receipt,
         pushed_at=context.now_ms,
     )
-    LinkStore(context.repository).save_pushed(context.link, mark)
+    LinkStore(context.repository).save_push_position(context.link, mark)
 
 
 class PushPolicy(msgspec.Struct, frozen=True):

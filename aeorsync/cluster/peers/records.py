@@ -257,7 +257,7 @@ class LinkStore:
         """Return how far this node has pushed to the peer; None if it never did."""
         return _PUSHES.at(str(link.id)).read(self._repository)
 
-    def save_pushed(self, link: LinkRecord, mark: PushRecord) -> None:
+    def save_push_position(self, link: LinkRecord, mark: PushRecord) -> None:
         """Store how far this node has pushed to the peer; durable on return."""
         _PUSHES.at(str(link.id)).write(self._repository, mark)
 
