@@ -143,7 +143,7 @@ def state(member: Member) -> PeerState:
 
 def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
     """Return the saved cursor for the peer."""
-    return LinkStore(ours).cursor(context(ours, peer).link)
+    return LinkStore(ours).pull_position(context(ours, peer).link)
 
 
 def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:

@@ -106,7 +106,7 @@ _log = get_logger(__name__)
 
 async def keep_connected(link: Link, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
-    mark = await blocking.run(LinkStore(link.context.repository).cursor, link.record)
+    mark = await blocking.run(LinkStore(link.context.repository).pull_position, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.record_connection_attempt()

@@ -241,7 +241,7 @@ class LinkStore:
         _PUSHES.at(str(link.id)).remove(self._repository)
         _LINKS.at(str(link.id)).remove(self._repository)
 
-    def cursor(self, link: LinkRecord) -> CursorRecord | None:
+    def pull_position(self, link: LinkRecord) -> CursorRecord | None:
         """Return how far this node has pulled from the peer; None if it never did."""
         return _CURSORS.at(str(link.id)).read(self._repository)
 

@@ -309,7 +309,7 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
     recorded = context.state.recorded
     if recorded is None:
-        recorded = await blocking.run(LinkStore(context.repository).cursor, context.link)
+        recorded = await blocking.run(LinkStore(context.repository).pull_position, context.link)
         context.state.recorded = recorded
     return (
         recorded.cursor

@@ -104,14 +104,14 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
     assert book.load_all() == [first, second]
     cursor = CursorRecord(node_id=5, database=6, sync_paths=("/x/**",), cursor="c", synced_at=7)
     book.save_cursor(second, cursor)
-    assert book.cursor(second) == cursor
-    assert book.cursor(first) is None
+    assert book.pull_position(second) == cursor
+    assert book.pull_position(first) is None
     book.save_cursor(first, cursor)
     book.drop_cursor(first)
-    assert book.cursor(first) is None
+    assert book.pull_position(first) is None
     book.remove(second)
     assert book.load_all() == [first]
-    assert book.cursor(second) is None
+    assert book.pull_position(second) is None
 
 
 def test_old_record_keeps_only_non_default_values_as_overrides(
