@@ -206,7 +206,7 @@ class AeordbPeers:
 
     def page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
         """Return one page of changes for a peer connection. Blocking."""
-        repository, book, mark = self._repository, self._book, reader_filter.peer_scope.mark
+        repository, book, mark = self._repository, self._book, reader_filter.peer_scope.fingerprint
         token = None if since is None else parse_token(since)
         if token is not None and token.given not in {"", mark}:
             # The connection's filters changed, so the peer may need paths that it never received.

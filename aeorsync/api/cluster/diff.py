@@ -138,7 +138,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         note_pull(call)
         cursor = None
         if request.cursor is not None:
-            cursor = parse_cursor(request.cursor, reader_filter.peer_scope.mark)
+            cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)
         options = _options(call, request, reader_filter)
         body, named = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
@@ -276,7 +276,7 @@ def _frames(
     ):
         unchanged = UnchangedReply(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
-    cursor_text = format_cursor(page.cursor, given.mark)
+    cursor_text = format_cursor(page.cursor, given.fingerprint)
     end = DiffEnd(cursor_text, page.has_more, head.root.hex(), known)
     header = DiffHeader(
         node_id=head.node,

@@ -199,9 +199,9 @@ class ConsistencyGuarantees:
         """
         records = [link.record for link in self._links().values()]
         scope = self._rights.narrow_scope(scope_of_links(node_id, records))
-        if self.positions.acknowledges_lost_changes(taken, scope.mark):
+        if self.positions.acknowledges_lost_changes(taken, scope.fingerprint):
             await self.vote.suspend()
-        self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
+        self.positions.record_acknowledgement(node_id, run, taken, scope.fingerprint)
         await self.vote.start_voting_if_ready()
         if self.writers.has_waiting_clients:
             await self.writers.release_acknowledged()

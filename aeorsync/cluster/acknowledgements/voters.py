@@ -169,7 +169,7 @@ class PeerPosition(msgspec.Struct, frozen=True):
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
-    scope_fingerprint: str = ""  # fingerprint of this node's filters for it (`PeerScope.mark`)
+    scope_fingerprint: str = ""  # fingerprint of this node's filters for it (`PeerScope.fingerprint`)
     direct_sources: Nodes = frozenset()  # the nodes that the peer pulls from directly
 
     def covers(self, seq: int, age: int) -> bool:
@@ -217,7 +217,7 @@ class PeerPositions:
     def record_acknowledgement(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
         """Record a peer's acknowledgement.
 
-        ``mark`` is the fingerprint of this node's filters for the peer (`PeerScope.mark`).
+        ``mark`` is the fingerprint of this node's filters for the peer (`PeerScope.fingerprint`).
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes

@@ -82,7 +82,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
         return Access.read_only(self.sync_paths or (), self.excludes or ())
 
     @cached_property
-    def mark(self) -> str:
+    def fingerprint(self) -> str:
         """A hex fingerprint of these globs, for cursors; empty for all paths."""
         if self.is_everything:
             return ""

@@ -56,7 +56,7 @@ def test_scope_filter_and_access_rules_agree() -> None:
     assert PeerScope(excludes=("/a",)).access.may("/b", Op.READ)
     assert ALL.access.is_unrestricted
     assert (
-        len({ALL.mark, given.mark, PeerScope(PUBLIC).mark, PeerScope(excludes=PUBLIC).mark}) == 4
+        len({ALL.fingerprint, given.fingerprint, PeerScope(PUBLIC).fingerprint, PeerScope(excludes=PUBLIC).fingerprint}) == 4
     )
 
 

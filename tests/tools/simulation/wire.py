@@ -114,7 +114,7 @@ class Wire:
             includes_tombstones=True,
             peer_scope=self._given,
         )
-        place = None if cursor is None else parse_cursor(cursor, self._given.mark)
+        place = None if cursor is None else parse_cursor(cursor, self._given.fingerprint)
         roots = None if held is None else (held[0].hex(), held[1].hex())
         knows = bool(knowledge) and self._given.is_everything
         wishes = diff.DiffOptions(knows=knows)
