@@ -287,7 +287,7 @@ def _frames(
         sync_paths=given.sync_paths,
         excludes=given.excludes,
         kept_back=page.has_hidden_changes,
-        said_filters=given.said_filters,
+        said_filters=given.original_filters,
     )
     wants_inline = _wants_inline_files(options, end.root_hash)
     inline = inline_frames(repository, page.inline_candidates) if wants_inline else ()

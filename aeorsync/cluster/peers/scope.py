@@ -62,7 +62,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
     sync_paths: tuple[str, ...] | None = None  # globs, or None for all
     excludes: tuple[str, ...] | None = None  # globs of excluded paths
     # The user's original link filters, if this node's write access narrows them; else None.
-    said_filters: Filters | None = None
+    original_filters: Filters | None = None
 
     @property
     def is_everything(self) -> bool:
@@ -196,4 +196,4 @@ def _scope_with_rights(
 ) -> PeerScope:
     if rights == EVERYTHING:
         return PeerScope(paths, excludes)
-    return PeerScope(*intersect_filters((paths, excludes), rights), said_filters=(paths, excludes))
+    return PeerScope(*intersect_filters((paths, excludes), rights), original_filters=(paths, excludes))

@@ -89,7 +89,7 @@ def test_incoming_changes_are_limited_by_write_rights_and_filters() -> None:
 def test_paths_this_node_may_not_write_are_sent_to_no_peer() -> None:
     for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().narrow_scope(scope)
-        assert (passing(given), given.said_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
+        assert (passing(given), given.original_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
     assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
 
 
