@@ -211,7 +211,7 @@ class _PushCycle:
                 self._chunks = len(sent)
                 return reply
             if not sent:
-                context.progress.plan(await blocking.run(_page_file_keys, page))
+                context.progress.start_files(await blocking.run(_page_file_keys, page))
             if not (sent | missing).isdisjoint(wanted):
                 text = (
                     f"{link.address} requested chunks again that it was already sent; the "

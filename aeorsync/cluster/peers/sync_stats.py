@@ -169,7 +169,7 @@ class Progress:
         self._ends: list[int] = []
         self._limit = asyncio.Timeout(None)
 
-    def plan(self, files: Mapping[Content, bytes]) -> None:
+    def start_files(self, files: Mapping[Content, bytes]) -> None:
         """Start the next files, each with one of its tree keys; all earlier files are done."""
         self._before += len(self._keys)
         self._keys = list(files.values())

@@ -258,7 +258,7 @@ async def fetch(
     if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
         await fetch_manifests(repository, remote, manifests)
     if contents := plan.needed:
-        progress.plan(contents)
+        progress.start_files(contents)
     if not contents or inline.has_all_files:
         progress.left = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)

@@ -104,12 +104,12 @@ def file(size: int) -> Content:
 def test_progress_counts_a_file_once_its_bytes_have_arrived() -> None:
     progress = Progress()
     assert progress.current_state("pull", 5) is None
-    progress.plan({file(10): b"d\0a", file(20): b"d\0b"})
+    progress.start_files({file(10): b"d\0a", file(20): b"d\0b"})
     progress.record_transfer(15, 4)
     told = progress.current_state("pull", 5)
     assert (told.files_done, told.files_total, told.path) == (1, 2, "/d/b")
     assert (told.bytes_done, told.bytes_total, told.started_at) == (15, 30, 5)
-    progress.plan({file(7): b".aeordb-system\0x"})
+    progress.start_files({file(7): b".aeordb-system\0x"})
     told = progress.current_state("pull", 5)
     assert (told.files_done, told.files_total, told.path) == (2, 3, None)
     assert (told.bytes_done, told.bytes_total) == (30, 37)
