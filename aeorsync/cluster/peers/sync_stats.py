@@ -161,7 +161,7 @@ class Progress:
     """
 
     def __init__(self) -> None:
-        self.left = 0  # bytes still to come of the files planned so far
+        self.remaining_bytes = 0  # bytes still to come of the files planned so far
         self.sent = 0  # bytes of the chunks that were transferred, as they were sent
         self._total = 0
         self._before = 0
@@ -174,19 +174,19 @@ class Progress:
         self._before += len(self._keys)
         self._keys = list(files.values())
         _, *self._ends = accumulate((file.size for file in files), initial=self._total)
-        self.left = sum(file.size for file in files)
-        self._total += self.left
+        self.remaining_bytes = sum(file.size for file in files)
+        self._total += self.remaining_bytes
 
     def record_transfer(self, size: int, sent: int) -> None:
         """Count transferred chunks by their uncompressed size and their size on the wire."""
-        self.left = max(0, self.left - size)
+        self.remaining_bytes = max(0, self.remaining_bytes - size)
         self.sent += sent
 
     def current_state(self, direction: str, started_at: int) -> CycleProgress | None:
         """Return the current progress; None while there is nothing to transfer."""
         if not self._keys:
             return None
-        done = self._total - self.left
+        done = self._total - self.remaining_bytes
         at = bisect_right(self._ends, done)
         path = from_key(self._keys[min(at, len(self._keys) - 1)])
         return CycleProgress(

@@ -260,7 +260,7 @@ async def fetch(
     if contents := plan.needed:
         progress.start_files(contents)
     if not contents or inline.has_all_files:
-        progress.left = 0
+        progress.remaining_bytes = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
     pasts = {
         content: item.past for item in plan.new_entries for content in item.contents if item.past

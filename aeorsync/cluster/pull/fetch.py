@@ -251,7 +251,7 @@ class _GroupDownload:
         for content in self.contents:
             singles.setdefault(content.only_chunk, []).append(content)
         if coming := sum(wanted.values()):  # the size of manifest pieces is unknown
-            self.progress.left = self.after + coming
+            self.progress.remaining_bytes = self.after + coming
         # Sizes are cut to the limit, so that a false one does not make a batch of its own.
         sized = ((name, min(size, MAX_CHUNK) or _PIECE_BYTES) for name, size in wanted.items())
         ready = list(batches(sized, BATCH_BYTES, BATCH_IDS))
