@@ -275,7 +275,7 @@ class _EventProducer:
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
-        self._last_cycle = node.sync_stats.number
+        self._last_cycle = node.sync_stats.last_event_number
         self._last_transient = node.transient_events.number
         # `_LOST_POSITION` stays until the reset, so a client that has only the greeting is still
         # lost.
@@ -330,7 +330,7 @@ class _EventProducer:
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
-        after, self._last_cycle = self._last_cycle, self._node.sync_stats.number
+        after, self._last_cycle = self._last_cycle, self._node.sync_stats.last_event_number
         if after == self._last_cycle or not self._filter.is_unrestricted:
             return []
         return [

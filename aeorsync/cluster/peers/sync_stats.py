@@ -237,7 +237,7 @@ class SyncStats:
         self._running: dict[tuple[int, Direction], tuple[int, Progress]] = {}
 
     @property
-    def number(self) -> int:
+    def last_event_number(self) -> int:
         """Number of the last event."""
         return self._number
 

@@ -57,7 +57,7 @@ def test_every_cycle_outcome_is_recorded_and_counted() -> None:
 def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
-    stats.listen(lambda: heard.append(stats.number))
+    stats.listen(lambda: heard.append(stats.last_event_number))
     watch(stats, Report(told=3, skipped=3))
     watch(stats, Report(changed=4, conflicts=1))
     watch(stats, UnavailableError("one"))
