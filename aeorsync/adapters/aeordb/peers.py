@@ -135,7 +135,7 @@ class AeordbSession:
             peer.is_first,
         )
         cycle = partial(run_aeordb_cycle, ours)
-        report = await context.stats.watch(link.record, "pull", cycle)
+        report = await context.stats.run_and_record(link.record, "pull", cycle)
         peer.root, peer.is_first = report.root, False
         return report
 

@@ -181,7 +181,7 @@ class PushLoop:
             )
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
             is_enquiry = self._is_idle and not waiters
-            pushed = await self._context.stats.watch(
+            pushed = await self._context.stats.run_and_record(
                 peer.link,
                 "push",
                 push,

@@ -370,7 +370,7 @@ class NodeSession:
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin()
-        report = await context.stats.watch(peer.link, "pull", cycle, peer.progress, tell=peer.tell)
+        report = await context.stats.run_and_record(peer.link, "pull", cycle, peer.progress, tell=peer.tell)
         if ahead is None and not report.is_partial:
             self._wants_echo = False
             if asks_knowledge:
@@ -393,7 +393,7 @@ class NodeSession:
         link = msgspec.structs.replace(peer.link, sync_paths=None, excludes=("/**",))
         peer = msgspec.structs.replace(peer, link=link)
         cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
-        report = await context.stats.watch(
+        report = await context.stats.run_and_record(
             link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.tell
         )
         if not report.is_partial:  # else the next cycle asks again for what was left out

@@ -269,7 +269,7 @@ class SyncStats:
     def _running_cycle(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
         return self._running.get((peer, direction))
 
-    async def watch(
+    async def run_and_record(
         self,
         link: LinkRecord,
         direction: Direction,

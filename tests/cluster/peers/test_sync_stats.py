@@ -31,7 +31,7 @@ LINK = LinkRecord(id=1, address=ADDRESS, node_id=2)
 def watch(stats: SyncStats, outcome: Report | Exception, link: LinkRecord = LINK) -> CycleRow:
     """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
-        run(stats.watch(link, "pull", AsyncMock(side_effect=[outcome])))
+        run(stats.run_and_record(link, "pull", AsyncMock(side_effect=[outcome])))
     return stats.history.rows()[0]
 
 
@@ -76,7 +76,7 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
 async def test_cancelled_cycle_is_recorded_as_failed() -> None:
     stats = SyncStats(wall=FakeClock())
     for turns in range(12):
-        task = asyncio.create_task(stats.watch(LINK, "push", lambda: asyncio.sleep(60, Report())))
+        task = asyncio.create_task(stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, Report())))
         for _ in range(turns):
             await asyncio.sleep(0.0005)
         task.cancel()
