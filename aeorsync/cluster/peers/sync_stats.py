@@ -309,7 +309,7 @@ class SyncStats:
         except BaseException as error:
             if begun is not None:
                 await blocking.await_result(begun)
-            await self._note_failure(link, direction, rows, error)
+            await self._record_failure(link, direction, rows, error)
             raise
         finally:
             if self._running.get((peer, direction)) is run:
@@ -339,7 +339,7 @@ class SyncStats:
             for cycle in cycles
         )
 
-    async def _note_failure(
+    async def _record_failure(
         self, link: LinkRecord, direction: Direction, rows: list[int], error: BaseException
     ) -> None:
         peer = link.peer_id
