@@ -293,7 +293,7 @@ class SyncStats:
 
         async def end(report: CycleCounts) -> None:
             await blocking.await_result(begun or blocking.submit(begin))
-            await self._note_report(link, direction, rows, report)
+            await self._record_report(link, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
@@ -351,7 +351,7 @@ class SyncStats:
             failed = SyncFailed(peer, direction, error.message, sums.failures)
             self.publish("syncs_failed", failed)
 
-    async def _note_report(
+    async def _record_report(
         self, link: LinkRecord, direction: Direction, rows: list[int], report: CycleCounts
     ) -> None:
         peer = link.peer_id
