@@ -343,7 +343,7 @@ class SyncStats:
         self, link: LinkRecord, direction: Direction, rows: list[int], error: BaseException
     ) -> None:
         peer = link.peer_id
-        sums = self._count(peer, direction, "failed")
+        sums = self._count_cycle(peer, direction, "failed")
         sums.failures += 1
         for row in rows:
             await self._end(row, "failed", error=_failure_reason(error))
@@ -356,7 +356,7 @@ class SyncStats:
     ) -> None:
         peer = link.peer_id
         status: Status = "success" if report.problem_summary is None else "partial"
-        sums = self._count(peer, direction, status)
+        sums = self._count_cycle(peer, direction, status)
         sums.failures = 0
         sums.bytes += report.bytes
         sums.files += report.files
@@ -366,7 +366,7 @@ class SyncStats:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
             self.publish("syncs_completed", done)
 
-    def _count(self, peer: int, direction: Direction, status: Status) -> CycleTotals:
+    def _count_cycle(self, peer: int, direction: Direction, status: Status) -> CycleTotals:
         sums = self.sums.setdefault((peer, direction), CycleTotals())
         sums.cycles[status] = sums.cycles.get(status, 0) + 1
         if len(self.sums) > MAX_PEERS:
