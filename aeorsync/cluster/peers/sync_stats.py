@@ -346,7 +346,7 @@ class SyncStats:
         sums = self._count_cycle(peer, direction, "failed")
         sums.failures += 1
         for row in rows:
-            await self._end(row, "failed", error=_failure_reason(error))
+            await self._finish_history_row(row, "failed", error=_failure_reason(error))
         if isinstance(error, AeorError):
             failed = SyncFailed(peer, direction, error.message, sums.failures)
             self.publish("syncs_failed", failed)
@@ -361,7 +361,7 @@ class SyncStats:
         sums.bytes += report.bytes
         sums.files += report.files
         for row in rows:
-            await self._end(row, status, report, error=report.problem_summary)
+            await self._finish_history_row(row, status, report, error=report.problem_summary)
         if report.changed:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
             self.publish("syncs_completed", done)
@@ -373,7 +373,7 @@ class SyncStats:
             del self.sums[next(iter(self.sums))]
         return sums
 
-    async def _end(
+    async def _finish_history_row(
         self, row: int, status: Status, report: CycleCounts | None = None, *, error: str | None
     ) -> None:
         await blocking.run(
