@@ -241,7 +241,7 @@ class _PushCycle:
         """Return the peer's acknowledgement after the last page; None if it sends none."""
         if reply.standing is None or not self._records_position or self.is_unnecessary(reply):
             return None
-        cursor = None if self.report.is_partial else self.report.reached
+        cursor = None if self.report.is_partial else self.report.final_cursor
         return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
 
     def is_unnecessary(self, reply: OfferReply) -> bool:
@@ -289,7 +289,7 @@ class _PushCycle:
             problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
             chunks=report.chunks + self._chunks,
             bytes=report.bytes + self._bytes,
-            reached=format_cursor(page.cursor),
+            final_cursor=format_cursor(page.cursor),
             root=page.head.root.hex(),
         )
         self._bytes = 0

@@ -155,7 +155,7 @@ def test_pages_after_a_partial_page_are_applied_but_the_cursor_stays(
     liar.page_size = 1
     liar.items = lambda items: [*items, item(kind=9)] if liar.count("/sync/diff") == 2 else items
     report = cycle(ours, liar)
-    assert (files(ours), report.problem_count, report.reached) == (GOOD, 1, "feed:2:0")
+    assert (files(ours), report.problem_count, report.final_cursor) == (GOOD, 1, "feed:2:0")
     assert recorded(ours, liar).cursor.startswith("list:1:")
 
 

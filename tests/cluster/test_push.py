@@ -278,7 +278,7 @@ def test_rejected_entry_is_offered_again_and_does_not_block_later_ones(
     assert "future" in (first.problem_summary or "")
     monkeypatch.undo()
     put(ours, "/b", b"two")
-    assert pushed(ours, peer, first.reached).told == 1
+    assert pushed(ours, peer, first.final_cursor).told == 1
     assert files(theirs) == {"/b": b"two"}
     pushed(ours, peer)
     assert files(theirs) == files(ours)

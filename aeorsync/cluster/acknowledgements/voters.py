@@ -360,7 +360,7 @@ class OwnVote:
             await self.record_complete_pull(link.peer_id)
         # All pages up to this cursor were recorded, so what they had is durable here.
         is_whole = not (report.is_partial or self._repository.placement.has_missing_content)
-        cursor = report.reached if is_whole else None
+        cursor = report.final_cursor if is_whole else None
         paths, excludes = link.said_filters or (link.sync_paths, link.effective_excludes)
         return Taken(cursor, paths, excludes, await self.voting_status())
 

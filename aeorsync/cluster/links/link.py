@@ -329,7 +329,7 @@ class Link:
         self.status.record_space_needed(self.record, report.awaited, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
-        self._partial_cursor = report.reached if is_behind and record is self.record else None
+        self._partial_cursor = report.final_cursor if is_behind and record is self.record else None
         if report.problem_summary is not None:
             self.status.record_failure(report.problem_summary)
         elif ahead is None:

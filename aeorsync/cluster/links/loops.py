@@ -223,8 +223,8 @@ class PushLoop:
         if is_whole:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial
-        has_mark = is_behind and pushed.reached is not None
-        self._partial_position = (peer.link, pushed.reached) if has_mark and pushed.reached else None
+        has_mark = is_behind and pushed.final_cursor is not None
+        self._partial_position = (peer.link, pushed.final_cursor) if has_mark and pushed.final_cursor else None
         if pushed.problem_summary is not None or is_whole:
             self.error = pushed.problem_summary
         if is_whole and not self._is_idle and self.error is None:

@@ -397,7 +397,7 @@ class NodeSession:
             link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.tell
         )
         if not report.is_partial:  # else the next cycle asks again for what was left out
-            self._records_at = report.reached
+            self._records_at = report.final_cursor
 
 
 class ClockOffError(AeorError):

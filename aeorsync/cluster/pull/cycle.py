@@ -61,7 +61,7 @@ class Report(msgspec.Struct, frozen=True):
     problems: tuple[Problem, ...] = ()  # the first `MAX_PROBLEMS` problems
     # Number of all problems. If 0, this node has everything the peer had.
     problem_count: int = 0
-    reached: str | None = None  # the peer's cursor after the last page
+    final_cursor: str | None = None  # the peer's cursor after the last page
     root: str = ""  # hex root of the peer's live tree when the last page was read
     is_comparable: bool = True  # whether both nodes have the same root if they have the same files
     # The filters that the peer applies to what it sends, as of the last page.
@@ -178,7 +178,7 @@ async def run_cycle(
             header = page.header
             report = msgspec.structs.replace(
                 report,
-                reached=cursor,
+                final_cursor=cursor,
                 root=page.end.root_hash,
                 given=header.link_filters,
                 kept_back=report.kept_back or header.kept_back,

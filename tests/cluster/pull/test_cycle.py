@@ -245,7 +245,7 @@ def test_a_cycle_ahead_of_the_cursor_records_nothing(
     put(theirs, "/b", b"two")
     report = cycle(ours, peer, ahead="feed:1:0")
     assert files(ours) == {"/b": b"two"}
-    assert report.reached == "feed:2:0"
+    assert report.final_cursor == "feed:2:0"
     assert recorded(ours, peer) is None
 
 
