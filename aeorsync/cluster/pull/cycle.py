@@ -65,7 +65,7 @@ class Report(msgspec.Struct, frozen=True):
     root: str = ""  # hex root of the peer's live tree when the last page was read
     is_comparable: bool = True  # whether both nodes have the same root if they have the same files
     # The filters that the peer applies to what it sends, as of the last page.
-    given: Filters = (None, None)
+    peer_filters: Filters = (None, None)
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     awaited: int = 0
@@ -180,7 +180,7 @@ async def run_cycle(
                 report,
                 final_cursor=cursor,
                 root=page.end.root_hash,
-                given=header.link_filters,
+                peer_filters=header.link_filters,
                 kept_back=report.kept_back or header.kept_back,
             )
     return report
