@@ -288,7 +288,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
     # Rejected entries also appear in the listing, and may be available by then.
-    before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, awaited=0)
+    before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, space_needed=0)
     return await run_cycle(
         msgspec.structs.replace(context, held=repair.merged_roots), before=before
     )

@@ -326,7 +326,7 @@ class Link:
             self.status.record_failure(error.message)
             raise
         self._reset_backoff()
-        self.status.record_space_needed(self.record, report.awaited, is_whole=ahead is None)
+        self.status.record_space_needed(self.record, report.space_needed, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._partial_cursor = report.final_cursor if is_behind and record is self.record else None
@@ -412,7 +412,7 @@ class FullPullTimer:
         change.
         """
         self.postpone()
-        self._intervals = min(2 * self._intervals, _MAX_INTERVALS) if report.awaited else 1
+        self._intervals = min(2 * self._intervals, _MAX_INTERVALS) if report.space_needed else 1
         if report.is_partial or record.is_filtered or not report.is_comparable:
             self._roots = None
             return False

@@ -68,7 +68,7 @@ class Report(msgspec.Struct, frozen=True):
     peer_filters: Filters = (None, None)
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
-    awaited: int = 0
+    space_needed: int = 0
     kept_back: bool = False  # whether the peer's filters hid anything
 
     @property
@@ -97,7 +97,7 @@ class Report(msgspec.Struct, frozen=True):
             bytes=self.bytes + complete.bytes,
             problems=(*self.problems, *complete.problems)[:MAX_PROBLEMS],
             problem_count=self.problem_count + len(complete.problems),
-            awaited=min(filter(None, (self.awaited, complete.awaited)), default=0),
+            space_needed=min(filter(None, (self.space_needed, complete.awaited)), default=0),
         )
 
     def with_problem(self, problem: Problem) -> "Report":

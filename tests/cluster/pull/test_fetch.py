@@ -122,13 +122,13 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
     ours.store.disk_space = SmallRoom(2 * MIB)
     report = cycle(ours, peer)
     assert files(ours) == small
-    assert (report.problem_count, report.awaited) == (1, len(big))
+    assert (report.problem_count, report.space_needed) == (1, len(big))
     assert "/big: not enough space on the disk of this node: 3.1 MB needed, 1.9 MB free" in (
         report.problem_summary or ""
     )
     assert not any(row.size > 20_000 for row in ours.store.chunk_rows(b"", 1000))
     ours.store.disk_space = SmallRoom(4 * MIB)
-    assert cycle(ours, peer).awaited == 0
+    assert cycle(ours, peer).space_needed == 0
     assert files(ours) == small | {"/big": big}
 
 
@@ -148,7 +148,7 @@ def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
 ) -> None:
     put(theirs, "/file", noise(20_000))
     ours.store.disk_space = SmallRoom(10_000)
-    assert cycle(ours, peer).awaited > 0
+    assert cycle(ours, peer).space_needed > 0
     assert ours.store.disk_space.is_pressed
 
 
@@ -159,7 +159,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
     put(theirs, "/.aeordb-small", b"s")
     ours.store.disk_space = SmallRoom(20 * MIB, truly=5 * MIB)
     report = cycle(ours, peer)
-    assert report.awaited > 0
+    assert report.space_needed > 0
     assert ours.store.disk_space.is_pressed
     wall = FakeClock()
     wall.now += SHORT_MS
