@@ -334,7 +334,7 @@ class Link:
             self.status.record_failure(report.problem_summary)
         elif ahead is None:
             self.status.record_success()
-        await self.record_peer_filters(report.peer_filters, kept_back=report.kept_back)
+        await self.record_peer_filters(report.peer_filters, kept_back=report.has_hidden_changes)
         return report
 
     def _reset_backoff(self) -> None:

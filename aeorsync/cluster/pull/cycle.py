@@ -69,7 +69,7 @@ class Report(msgspec.Struct, frozen=True):
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     space_needed: int = 0
-    kept_back: bool = False  # whether the peer's filters hid anything
+    has_hidden_changes: bool = False  # whether the peer's filters hid anything
 
     @property
     def is_partial(self) -> bool:
@@ -181,7 +181,7 @@ async def run_cycle(
                 final_cursor=cursor,
                 root=page.end.root_hash,
                 peer_filters=header.link_filters,
-                kept_back=report.kept_back or header.kept_back,
+                has_hidden_changes=report.has_hidden_changes or header.kept_back,
             )
     return report
 
