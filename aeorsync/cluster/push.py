@@ -172,7 +172,7 @@ class _PushCycle:
         self.reader_filter = ReaderFilter(
             peer_scope=scope_of_all([context.link]),
             shows_system=True,
-            reader_id=0 if context.asker is None else context.link.peer_id,
+            reader_id=0 if context.own_node_id is None else context.link.peer_id,
             includes_tombstones=True,
         )
         self.report = PushReport()

@@ -176,7 +176,7 @@ class PushLoop:
             now = asyncio.get_running_loop().time()
             peer = msgspec.structs.replace(
                 peer,
-                asker=None if self._offers_echo else peer.asker,
+                own_node_id=None if self._offers_echo else peer.own_node_id,
                 asks_knowledge=now >= self._knowledge_due_at,
             )
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))

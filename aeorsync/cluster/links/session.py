@@ -364,7 +364,7 @@ class NodeSession:
             self._pull_context(),
             # This database may have been restored from a backup, and lack changes that this node
             # once wrote itself. So until one cycle has taken everything, those are requested, too.
-            asker=None if self._wants_echo else context.node_id,
+            own_node_id=None if self._wants_echo else context.node_id,
             asks_knowledge=asks_knowledge,
         )
         is_first = ahead is None and await recorded_cursor(peer) is None

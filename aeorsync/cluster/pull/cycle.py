@@ -129,7 +129,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     remote: PeerClient
     link: LinkRecord  # its node id is known
     # This node's id, to omit changes that the sender got from the receiver; None to include them.
-    asker: int | None
+    own_node_id: int | None
     database: int  # id of the peer's database
     now_ms: int  # when the cycle begins
     # Whether the receiver also gets the sender's knowledge vector, and merges it into its own
@@ -233,7 +233,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     page = await remote.fetch_changes(
         cursor,
         link.sync_paths,
-        context.asker,
+        context.own_node_id,
         link.effective_excludes,
         knowledge=knowledge,
         held=context.held or (head.root, head.graves),
