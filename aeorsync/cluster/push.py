@@ -231,7 +231,7 @@ class _PushCycle:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records_position and not (self.report.is_partial or page.has_more)
-        is_asked = context.asks_knowledge and not context.link.has_local_filter
+        is_asked = context.wants_knowledge and not context.link.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
         was_narrow = any(self._peer_filters or ())

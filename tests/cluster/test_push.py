@@ -40,7 +40,7 @@ def pushed(
 
 
 def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> PushReport:
-    return run(run_push(replace(context(ours, peer, **link), asks_knowledge=True)))
+    return run(run_push(replace(context(ours, peer, **link), wants_knowledge=True)))
 
 
 def is_recorded(ours: Repository, peer: FakePeer) -> bool:
@@ -229,7 +229,7 @@ def test_peer_restored_to_the_state_of_its_receipt_gets_its_own_files_again(
         put(peer.repository, "/b", b"theirs")
         cycle(ours, peer)
     with closing(open_repository(tmp_path / "old", 2)) as peer.repository:
-        run(run_push(replace(context(ours, peer), own_node_id=None, asks_knowledge=True)))
+        run(run_push(replace(context(ours, peer), own_node_id=None, wants_knowledge=True)))
         assert files(peer.repository) == files(ours) == {"/a": b"one", "/b": b"theirs"}
 
 

@@ -122,6 +122,6 @@ async def pull(asker: Host, server: Host) -> None:
         None,
         server.repository.database_id,
         asker.wall.now_ms(),
-        asks_knowledge=True,
+        wants_knowledge=True,
     )
     await run_cycle(context)

@@ -177,7 +177,7 @@ class PushLoop:
             peer = msgspec.structs.replace(
                 peer,
                 own_node_id=None if self._offers_echo else peer.own_node_id,
-                asks_knowledge=now >= self._knowledge_due_at,
+                wants_knowledge=now >= self._knowledge_due_at,
             )
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
             is_enquiry = self._is_idle and not waiters
@@ -218,7 +218,7 @@ class PushLoop:
         self._is_idle = pushed.peer_pulls or not pushed.peer_accepts
         if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
-        if is_whole and peer.asks_knowledge:
+        if is_whole and peer.wants_knowledge:
             self._knowledge_due_at = asyncio.get_running_loop().time() + self._context.knowledge_interval_s
         if is_whole:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s

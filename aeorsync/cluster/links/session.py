@@ -365,7 +365,7 @@ class NodeSession:
             # This database may have been restored from a backup, and lack changes that this node
             # once wrote itself. So until one cycle has taken everything, those are requested, too.
             own_node_id=None if self._wants_echo else context.node_id,
-            asks_knowledge=asks_knowledge,
+            wants_knowledge=asks_knowledge,
         )
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)

@@ -134,7 +134,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     now_ms: int  # when the cycle begins
     # Whether the receiver also gets the sender's knowledge vector, and merges it into its own
     # after a complete cycle.
-    asks_knowledge: bool = False
+    wants_knowledge: bool = False
     state: PullState = msgspec.field(default_factory=PullState)
     progress: Progress = msgspec.field(default_factory=Progress)
     # Reports the result of the finished cycle to the peer.
@@ -225,7 +225,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
     remote, link = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
-    asks = context.asks_knowledge and not link.has_local_filter
+    asks = context.wants_knowledge and not link.has_local_filter
     knowledge: bool | StateDigest = asks
     if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known

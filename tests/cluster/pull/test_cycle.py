@@ -254,7 +254,7 @@ async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer
 ) -> None:
     put(theirs, "/a", b"one")
     root, knowledge = theirs.head.root.hex(), ((theirs.head.incarnation, theirs.head.n),)
-    sides = replace(context(ours, peer), asks_knowledge=True)
+    sides = replace(context(ours, peer), wants_knowledge=True)
 
     def answer_with(*frames: bytes, end: UnchangedReply | DiffEnd) -> None:
         told = [*frames, framing.encode(framing.Kind.END, pack(end))]

@@ -230,7 +230,7 @@ class Cluster:
             asker.id if server.id in asker.fresh else None,
             server.repository.database_id,
             self.clock.now_ms(),
-            asks_knowledge=True,
+            wants_knowledge=True,
         )
 
     # What is true

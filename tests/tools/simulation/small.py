@@ -220,7 +220,7 @@ class Small:
             None if tells_echo else asker.id,
             server.repository.database_id,
             asker.clock.now_ms(),
-            asks_knowledge=True,
+            wants_knowledge=True,
         )
 
     # Clients
