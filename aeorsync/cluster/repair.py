@@ -290,7 +290,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
     # Rejected entries also appear in the listing, and may be available by then.
     before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, space_needed=0)
     return await run_cycle(
-        msgspec.structs.replace(context, held=repair.merged_roots), before=before
+        msgspec.structs.replace(context, merged_roots=repair.merged_roots), before=before
     )
 
 

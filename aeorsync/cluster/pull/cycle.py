@@ -140,7 +140,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     # Reports the result of the finished cycle to the peer.
     tell: Callable[[CycleTold], None] | None = None
     # Roots of peer trees that this node already has completely; None to use its own roots.
-    held: tuple[bytes, bytes] | None = None
+    merged_roots: tuple[bytes, bytes] | None = None
 
     def check_peer(self, node_id: int, database: int) -> None:
         """Raise UnavailableError if a response is from an unexpected node or database."""
@@ -236,7 +236,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
         context.own_node_id,
         link.effective_excludes,
         knowledge=knowledge,
-        held=context.held or (head.root, head.graves),
+        held=context.merged_roots or (head.root, head.graves),
     )
     context.check_peer(page.header.node_id, page.header.database)
     if len(page.end.cursor) > _MAX_CURSOR or (page.end.more and page.end.cursor == cursor):
