@@ -270,7 +270,7 @@ async def fetch(
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await blocking.run(without_failed, repository, plan, fetched.failed)
-    return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
+    return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.space_needed)
 
 
 async def apply(context: PeerContext, new_entries: list[IncomingEntry]) -> MergeCounts:

@@ -72,7 +72,7 @@ class FetchResult(msgspec.Struct, frozen=True):
     failed: FailedFiles  # files that could not be completed; all others are stored and verified
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
-    awaited: int = 0
+    space_needed: int = 0
 
 
 async def fetch_contents(  # the files to fetch, and hints about them
