@@ -106,7 +106,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
-    return FetchResult(chunks, size, failed, space.awaited)
+    return FetchResult(chunks, size, failed, space.smallest_space_needed)
 
 
 async def fetch_manifests(
@@ -133,7 +133,7 @@ class SpaceCheck:
     def __init__(self, repository: Repository, ours: Collection[Content] = ()) -> None:
         """The files in ``ours`` are records of the cluster."""
         # Free bytes needed for the smallest file that did not fit; 0 if all fitted.
-        self.awaited = 0
+        self.smallest_space_needed = 0
         self.are_ours = False  # whether only records of the cluster are being fetched
         self._repository = repository
         self._ours = ours
@@ -159,7 +159,7 @@ class SpaceCheck:
                 self.are_ours = self.are_ours and not need
                 continue
             found[content] = no_space_message(need, spare)
-            self.awaited = min(self.awaited or need, need)
+            self.smallest_space_needed = min(self.smallest_space_needed or need, need)
             # Garbage and old versions may be using the space, as when a client's upload is
             # rejected.
             self._repository.store.disk_space.is_pressed = True
