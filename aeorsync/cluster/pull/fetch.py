@@ -134,7 +134,7 @@ class SpaceCheck:
         """The files in ``ours`` are records of the cluster."""
         # Free bytes needed for the smallest file that did not fit; 0 if all fitted.
         self.smallest_space_needed = 0
-        self.are_ours = False  # whether only records of the cluster are being fetched
+        self.has_only_cluster_records = False  # whether only records of the cluster are being fetched
         self._repository = repository
         self._ours = ours
         self._refused: set[Content] = set()
@@ -147,16 +147,16 @@ class SpaceCheck:
         ``wanted`` has the size of each chunk that the files lack.
         """
         spare = self._repository.store.disk_space.spare()
-        self.are_ours = False
+        self.has_only_cluster_records = False
         if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
             return {}
         needs = {c: self._space_needed(c) for c in contents if c not in self._ours}
         found: dict[Content, str] = {}
-        self.are_ours = True
+        self.has_only_cluster_records = True
         for content, need in sorted(needs.items(), key=lambda item: item[1]):
             if need <= spare and content not in self._refused:
                 spare -= need
-                self.are_ours = self.are_ours and not need
+                self.has_only_cluster_records = self.has_only_cluster_records and not need
                 continue
             found[content] = no_space_message(need, spare)
             self.smallest_space_needed = min(self.smallest_space_needed or need, need)
@@ -261,7 +261,7 @@ class _GroupDownload:
         bad: dict[bytes, str] = {}
 
         async def take(chunks: list[Chunk | Delta]) -> None:
-            store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
+            store = partial(receive, are_plain=are_plain, is_ours=self.space.has_only_cluster_records)
             received = await blocking.run(store, self.repository, chunks, singles, hashes)
             self.verified.update(received.verified)
             bad.update(received.bad)
