@@ -57,9 +57,9 @@ class FileHashes:
         self._by_chunk: dict[bytes, list[_HashState]] = {}
         for content in filter(has_multiple_chunks, contents):
             if len(self._tracks) < _MAX_FILES:
-                self._add(content, wanted)
+                self._track_file(content, wanted)
 
-    def _add(self, content: Content, wanted: dict[bytes, int]) -> None:
+    def _track_file(self, content: Content, wanted: dict[bytes, int]) -> None:
         try:
             found = [(name, size) for _, name, size in self._repository.references(content)]
         except CorruptError:
