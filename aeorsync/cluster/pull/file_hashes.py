@@ -52,7 +52,7 @@ class FileHashes:
         """Track the files that mostly consist of ``wanted`` chunks; manifests must be stored."""
         self._repository = repository
         self._lock = threading.Lock()
-        self._held = 0
+        self._buffered_bytes = 0
         self._tracks: list[_HashState] = []
         self._by_chunk: dict[bytes, list[_HashState]] = {}
         for content in filter(has_multiple_chunks, contents):
@@ -77,9 +77,9 @@ class FileHashes:
         for state in self._by_chunk.get(name, ()):
             with self._lock:
                 is_next = state.at < len(state.names) and state.names[state.at] == name
-                if is_next or self._held + len(plain) <= MAX_BUFFERED:
+                if is_next or self._buffered_bytes + len(plain) <= MAX_BUFFERED:
                     state.waiting[name] = plain
-                    self._held += len(plain)
+                    self._buffered_bytes += len(plain)
                 else:
                     state.left_out.add(name)
 
@@ -92,7 +92,7 @@ class FileHashes:
                 except CorruptError:
                     state.at = -1  # damaged since; reading the whole file finds out where
                     with self._lock:
-                        self._held -= sum(map(len, state.waiting.values()))
+                        self._buffered_bytes -= sum(map(len, state.waiting.values()))
                         state.waiting.clear()
                 finally:
                     state.lock.release()
@@ -129,6 +129,6 @@ class FileHashes:
             with self._lock:
                 state.at += 1
                 if state.waiting.pop(name, None) is not None:
-                    self._held -= len(plain)
+                    self._buffered_bytes -= len(plain)
                     # If the file contains the chunk again, it is read back from the store.
                     state.left_out.add(name)

@@ -46,7 +46,7 @@ def test_file_is_verified_whatever_the_order_of_its_chunks(
         Random(seed).shuffle(names)
     told = fed(repository, content, names)
     assert told.verified_files() == [content]
-    assert 0 <= told._held <= most + MAX_CHUNK
+    assert 0 <= told._buffered_bytes <= most + MAX_CHUNK
 
 
 def test_file_with_a_wrong_hash_or_a_missing_start_is_not_verified(
