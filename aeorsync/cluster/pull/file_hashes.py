@@ -53,10 +53,10 @@ class FileHashes:
         self._repository = repository
         self._lock = threading.Lock()
         self._buffered_bytes = 0
-        self._tracks: list[_HashState] = []
+        self._states: list[_HashState] = []
         self._by_chunk: dict[bytes, list[_HashState]] = {}
         for content in filter(has_multiple_chunks, contents):
-            if len(self._tracks) < _MAX_FILES:
+            if len(self._states) < _MAX_FILES:
                 self._track_file(content, wanted)
 
     def _track_file(self, content: Content, wanted: dict[bytes, int]) -> None:
@@ -68,7 +68,7 @@ class FileHashes:
         if coming * 2 <= content.size:
             return
         state = _HashState(content, [name for name, _ in found])
-        self._tracks.append(state)
+        self._states.append(state)
         for name in dict.fromkeys(state.names):
             self._by_chunk.setdefault(name, []).append(state)
 
@@ -85,7 +85,7 @@ class FileHashes:
 
     def advance(self) -> None:
         """Hash all chunks that are next in order, except in files that another thread hashes."""
-        for state in self._tracks:
+        for state in self._states:
             if state.waiting and state.lock.acquire(blocking=False):
                 try:
                     self._hash_ready_chunks(state)
@@ -100,7 +100,7 @@ class FileHashes:
     def verified_files(self) -> list[Content]:
         """Hash the rest of all files; return those that match their content hashes."""
         self.advance()
-        return [state.content for state in self._tracks if self._is_verified(state)]
+        return [state.content for state in self._states if self._is_verified(state)]
 
     def _is_verified(self, state: _HashState) -> bool:
         if not state.at > 0:
