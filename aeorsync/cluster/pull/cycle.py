@@ -263,7 +263,7 @@ async def fetch(
         progress.remaining_bytes = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
     pasts = {
-        content: item.past for item in plan.new_entries for content in item.contents if item.past
+        content: item.delta_base for item in plan.new_entries for content in item.contents if item.delta_base
     }
     fetched = await fetch_contents(
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress

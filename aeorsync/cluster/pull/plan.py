@@ -44,7 +44,7 @@ class IncomingEntry(msgspec.Struct, frozen=True):
     entry: Entry
     contents: tuple[Content, ...]  # files that its new versions need and this node may lack
     # The file that this node has at that path now, as a base for deltas; None without one.
-    past: Content | None = None
+    delta_base: Content | None = None
     held: tuple[Content, ...] = ()  # all files in this node's entry of that key
     # New files whose content belongs on other nodes: only their manifests are needed.
     elsewhere: tuple[Content, ...] = ()
@@ -192,7 +192,7 @@ def _read_item(
     news = _to_incoming(key, entry, ours, fresh)
     if not news.contents or repository.placement.is_placed_here(key):
         return news
-    return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, past=None)
+    return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, delta_base=None)
 
 
 def _to_incoming(
