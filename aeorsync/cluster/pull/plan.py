@@ -45,7 +45,7 @@ class IncomingEntry(msgspec.Struct, frozen=True):
     contents: tuple[Content, ...]  # files that its new versions need and this node may lack
     # The file that this node has at that path now, as a base for deltas; None without one.
     delta_base: Content | None = None
-    held: tuple[Content, ...] = ()  # all files in this node's entry of that key
+    local_contents: tuple[Content, ...] = ()  # all files in this node's entry of that key
     # New files whose content belongs on other nodes: only their manifests are needed.
     elsewhere: tuple[Content, ...] = ()
 
@@ -60,7 +60,7 @@ class Plan(msgspec.Struct, frozen=True):
     @property
     def held(self) -> set[Content]:
         """The local files at these paths, which were verified when they were stored."""
-        return {content for item in self.new_entries for content in item.held}
+        return {content for item in self.new_entries for content in item.local_contents}
 
     @property
     def needed(self) -> dict[Content, bytes]:
