@@ -585,7 +585,7 @@ async def _split_applicable_plan(
             return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))
         failed.update(found.failed)
         whole += found.kept
-    held = plan.held
+    held = plan.local_contents
     failed |= await verify_contents(
         repository, [content for content in whole if content not in held]
     )

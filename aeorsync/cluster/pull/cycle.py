@@ -247,7 +247,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
 def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[Plan, InlineFiles]:
     """Plan a page, and store the files that were sent inline with it. Blocking."""
     plan = make_plan(repository, page.parts, wanted)
-    return plan, store_inline(repository, plan.needed, page.chunks, plan.held)
+    return plan, store_inline(repository, plan.needed, page.chunks, plan.local_contents)
 
 
 async def fetch(
@@ -266,7 +266,7 @@ async def fetch(
         content: item.delta_base for item in plan.new_entries for content in item.contents if item.delta_base
     }
     fetched = await fetch_contents(
-        repository, remote, contents, pasts, plan.held, plan.records, progress=progress
+        repository, remote, contents, pasts, plan.local_contents, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await blocking.run(without_failed, repository, plan, fetched.failed)

@@ -58,7 +58,7 @@ class Plan(msgspec.Struct, frozen=True):
     problems: list[Problem]
 
     @property
-    def held(self) -> set[Content]:
+    def local_contents(self) -> set[Content]:
         """The local files at these paths, which were verified when they were stored."""
         return {content for item in self.new_entries for content in item.local_contents}
 
