@@ -579,7 +579,7 @@ async def _split_applicable_plan(
     failed: FailedFiles = {}
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.records)
-    for group in group_by_size(plan.needed):
+    for group in group_by_size(plan.needed_contents):
         found = await blocking.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))

@@ -247,7 +247,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
 def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[Plan, InlineFiles]:
     """Plan a page, and store the files that were sent inline with it. Blocking."""
     plan = make_plan(repository, page.parts, wanted)
-    return plan, store_inline(repository, plan.needed, page.chunks, plan.local_contents)
+    return plan, store_inline(repository, plan.needed_contents, page.chunks, plan.local_contents)
 
 
 async def fetch(
@@ -257,7 +257,7 @@ async def fetch(
     repository, remote, progress = context.repository, context.remote, context.progress
     if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
         await fetch_manifests(repository, remote, manifests)
-    if contents := plan.needed:
+    if contents := plan.needed_contents:
         progress.start_files(contents)
     if not contents or inline.has_all_files:
         progress.remaining_bytes = 0

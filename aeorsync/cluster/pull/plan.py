@@ -63,7 +63,7 @@ class Plan(msgspec.Struct, frozen=True):
         return {content for item in self.new_entries for content in item.local_contents}
 
     @property
-    def needed(self) -> dict[Content, bytes]:
+    def needed_contents(self) -> dict[Content, bytes]:
         """The distinct files that the new entries need, each with one of its tree keys."""
         return {content: item.key for item in self.new_entries for content in item.contents}
 
