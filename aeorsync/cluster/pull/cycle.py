@@ -97,7 +97,7 @@ class Report(msgspec.Struct, frozen=True):
             bytes=self.bytes + complete.bytes,
             problems=(*self.problems, *complete.problems)[:MAX_PROBLEMS],
             problem_count=self.problem_count + len(complete.problems),
-            space_needed=min(filter(None, (self.space_needed, complete.awaited)), default=0),
+            space_needed=min(filter(None, (self.space_needed, complete.space_needed)), default=0),
         )
 
     def with_problem(self, problem: Problem) -> "Report":

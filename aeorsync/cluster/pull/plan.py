@@ -88,7 +88,7 @@ class ApplicablePlan(msgspec.Struct, frozen=True):
     bytes: int = 0  # size of the fetched chunks as transferred
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
-    awaited: int = 0
+    space_needed: int = 0
 
 
 def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> Plan:
