@@ -28,7 +28,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencySettings,
 )
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
 from aeorsync.cluster.links.registry import (
@@ -132,7 +132,7 @@ class Member:
                 repository, wall, grave_retention_s, stats.is_idle
             )
             knowledge_s = self._tombstones.interval_s
-        self._context = LinkContext(
+        self._context = PeerConnectionContext(
             repository,
             self.node_id,
             wall,

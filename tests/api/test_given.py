@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from aeorsync.cluster.feed import contents_of
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
@@ -41,7 +41,7 @@ class Linked(NoMember):
     def __init__(self, repository: Repository) -> None:
         self.roster = Roster(repository)
         nobody = cast("Any", None)
-        site = LinkContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
+        site = PeerConnectionContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
         self.links = LinkRegistry(site, self.roster, list, versionless_peers(repository))
         self.link = Link(site, LinkRecord(id=1, address="http://edge", node_id=EDGE), nobody)
         self.links.all[1] = self.link

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.member import Member
@@ -63,7 +63,7 @@ async def linked(
     async def nowhere(_: LinkRecord) -> None:
         pass
 
-    site = LinkContext(
+    site = PeerConnectionContext(
         ours, ours.head.node, FakeClock(), peer.remote, interval, lambda: 0.0, commits=commits
     )
     record = LinkRecord(id=1, address=ADDRESS, **terms)

@@ -7,7 +7,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencyGuarantees,
     ConsistencySettings,
 )
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import WriteRights
@@ -28,5 +28,5 @@ def guarantees_alone(
     roles = Roles(repository)
     rights = WriteRights(own, lambda: repository.policies.table, roles.all)
     dial = FakePeer(repository).remote
-    site = LinkContext(repository, own, wall, dial, 60, lambda: 0.0, rights=rights)
+    site = PeerConnectionContext(repository, own, wall, dial, 60, lambda: 0.0, rights=rights)
     return ConsistencyGuarantees(site, Roster(repository), lambda: links or {}, roles, terms)

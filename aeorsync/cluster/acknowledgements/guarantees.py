@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
@@ -59,7 +59,7 @@ class ConsistencyGuarantees:
 
     def __init__(
         self,
-        context: LinkContext,
+        context: PeerConnectionContext,
         roster: Roster,
         links: Callable[[], Mapping[int, Link]],
         roles: Roles,

@@ -1,6 +1,6 @@
 """The dependencies and settings that all links of a node share.
 
-A node has one `LinkContext`. Settings that change at run time, such as the sync interval, are
+A node has one `PeerConnectionContext`. Settings that change at run time, such as the sync interval, are
 updated in place, so every holder of the context sees the new value.
 """
 
@@ -22,7 +22,7 @@ from aeorsync.wire.peers import Taken
 
 
 @dataclass(slots=True)
-class LinkContext:
+class PeerConnectionContext:
     """Dependencies shared by all links of a node; there is one, and no copy."""
 
     repository: Repository

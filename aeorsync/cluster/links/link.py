@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
 from aeorsync.cluster.links.status import LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
@@ -58,7 +58,7 @@ class Link:
 
     def __init__(
         self,
-        context: LinkContext,
+        context: PeerConnectionContext,
         record: LinkRecord,
         claim: "Callable[[Link, int], Awaitable[None]]",
     ) -> None:

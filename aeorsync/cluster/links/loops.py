@@ -39,7 +39,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 from aeorsync.cluster.feed import has_relevant_changes
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.peers.sync_stats import StoppedError
@@ -77,7 +77,7 @@ _log = get_logger(__name__)
 class PushLoop:
     """Pushes over one link. Belongs to one event loop."""
 
-    def __init__(self, context: LinkContext) -> None:
+    def __init__(self, context: PeerConnectionContext) -> None:
         # When the peer last acknowledged everything this node has, in milliseconds since the Unix
         # epoch; None if it never did, or pulls itself.
         self.pushed_at: int | None = None

@@ -23,7 +23,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
@@ -63,7 +63,7 @@ class Mesh:
 
     def __init__(
         self,
-        context: LinkContext,
+        context: PeerConnectionContext,
         links: LinkRegistry,
         roster: Roster,
         leaving: Callable[[], frozenset[int]] = frozenset,

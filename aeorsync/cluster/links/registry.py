@@ -27,7 +27,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.links.versionless import VersionlessPeers
@@ -77,7 +77,7 @@ class LinkRegistry:
 
     def __init__(
         self,
-        context: LinkContext,
+        context: PeerConnectionContext,
         roster: Roster,
         helpers: Callable[[], list[PeerClient]],
         versionless: VersionlessPeers,
@@ -407,7 +407,7 @@ class PeerDiscovery:
     addresses could then eavesdrop.
     """
 
-    def __init__(self, context: LinkContext, helpers: Callable[[], list[PeerClient]]) -> None:
+    def __init__(self, context: PeerConnectionContext, helpers: Callable[[], list[PeerClient]]) -> None:
         self._context = context
         self._dial_active_peers = helpers
         self._observed_addresses: dict[int, str] = {}
@@ -501,7 +501,7 @@ def _without_downgrades(known: str, addresses: Iterable[str]) -> list[str]:
     return [one for one in dict.fromkeys(addresses) if not is_tls_downgrade(one, known)]
 
 
-async def fetch_node_id(context: LinkContext, address: str) -> int | None:
+async def fetch_node_id(context: PeerConnectionContext, address: str) -> int | None:
     """Return the id of the node at an address; None if it does not respond in time."""
     remote = context.dial(address)
     try:
@@ -528,7 +528,7 @@ async def set_remote_direction(remote: PeerClient, node_id: int, direction: str)
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(context: LinkContext, record: LinkRecord) -> LinkRemoval:
+async def notify_removal(context: PeerConnectionContext, record: LinkRecord) -> LinkRemoval:
     """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:

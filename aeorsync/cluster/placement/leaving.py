@@ -25,7 +25,7 @@ import msgspec
 
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
-from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
@@ -98,7 +98,7 @@ class Departure:
 
     def __init__(
         self,
-        context: LinkContext,
+        context: PeerConnectionContext,
         holdings: Holdings,
         guarantees: ConsistencyGuarantees,
         trees: SnapshotTreeFetcher,
