@@ -39,7 +39,7 @@ MIN_RETRY_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""
 DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
-ON_REQUEST: Final = "files are exchanged only on request, since --auto-sync is off"
+MANUAL_SYNC_REASON: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
 Cycle = Callable[[str | None], Awaitable[Report]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
@@ -111,7 +111,7 @@ class Link:
         now_ms = self.context.wall.now_ms()
         return msgspec.structs.replace(
             state,
-            reason=state.reason or (ON_REQUEST if is_waiting else None),
+            reason=state.reason or (MANUAL_SYNC_REASON if is_waiting else None),
             auto_sync=auto_sync,
             compression=self.compression,
             bandwidth_limit=self._bandwidth_limit,
