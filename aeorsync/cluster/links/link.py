@@ -41,7 +41,7 @@ DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
 MANUAL_SYNC_REASON: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
-Cycle = Callable[[str | None], Awaitable[Report]]
+PullCycleRunner = Callable[[str | None], Awaitable[Report]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
 the recorded cursor."""
 
@@ -255,7 +255,7 @@ class Link:
 
     # Pulling
 
-    async def run_pull_loop(self, cycle: Cycle, pull_records: Callable[[], Awaitable[None]]) -> None:
+    async def run_pull_loop(self, cycle: PullCycleRunner, pull_records: Callable[[], Awaitable[None]]) -> None:
         """Run a cycle on each notification, interval and user request, until a cycle fails.
 
         ``pull_records`` is called instead if automatic sync is off and no caller is waiting.
@@ -315,7 +315,7 @@ class Link:
             if is_due or self._waiters or not self._is_stopped:
                 return is_due
 
-    async def _run_pull_cycle(self, cycle: Cycle, ahead: str | None) -> Report:
+    async def _run_pull_cycle(self, cycle: PullCycleRunner, ahead: str | None) -> Report:
         self.status.record_attempt()
         record = self.record
         self._is_stopped = False
