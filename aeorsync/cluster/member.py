@@ -29,7 +29,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
 )
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link, active_nodes
+from aeorsync.cluster.links.link import Link, active_aeorsync_connections
 from aeorsync.cluster.links.mesh import Mesh
 from aeorsync.cluster.links.registry import (
     LinkRegistry,
@@ -400,7 +400,7 @@ class Member:
 
     def dial_restricted_peers(self) -> list[PeerClient]:
         """Return a new `PeerClient` for each active peer with restricted write access."""
-        links = active_nodes(self.links.all.values())
+        links = active_aeorsync_connections(self.links.all.values())
         limited = [
             link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING
         ]
@@ -410,7 +410,7 @@ class Member:
         """Return a new `PeerClient` for each active aeorsync peer; the caller closes them."""
         return [
             self._context.dial(link.record.address)
-            for link in active_nodes(self.links.all.values())
+            for link in active_aeorsync_connections(self.links.all.values())
         ]
 
     def active_peer_clients(self, *, is_whole: bool = False) -> list[PeerClient]:
@@ -420,7 +420,7 @@ class Member:
         """
         return [
             link.remote
-            for link in sorted(active_nodes(self.links.all.values()), key=_latency_sort_key)
+            for link in sorted(active_aeorsync_connections(self.links.all.values()), key=_latency_sort_key)
             if link.remote is not None
             and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
         ]

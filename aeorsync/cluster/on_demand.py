@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import Link, active_nodes
+from aeorsync.cluster.links.link import Link, active_aeorsync_connections
 from aeorsync.errors import AeorError
 from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 
@@ -138,7 +138,7 @@ class RepairSummary:
 
 async def repair_all(links: Sequence[Link]) -> RepairSummary:
     """Compare trees over all active links at the same time."""
-    selected = active_nodes(links)
+    selected = active_aeorsync_connections(links)
     results = await asyncio.gather(*(_repair(link) for link in selected))
     skipped = [link.peer_state() for link in links if link not in selected]
     return RepairSummary(

@@ -15,7 +15,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.links.link import Link, active_nodes
+from aeorsync.cluster.links.link import Link, active_aeorsync_connections
 from aeorsync.cluster.placement.leaving import LeavingState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.paths import ROOT, TreePath, parse
@@ -236,7 +236,7 @@ async def show_work(call: Call) -> Json[WorkReply]:
 
 async def work_of_all(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
-    links = active_nodes(node.member.links.all.values())
+    links = active_aeorsync_connections(node.member.links.all.values())
     reported = await asyncio.gather(*map(_work_of, links))
     return [_own_work(node), *(one for some in reported for one in some)]
 

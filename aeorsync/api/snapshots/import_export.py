@@ -33,7 +33,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.cluster.links.link import active_nodes
+from aeorsync.cluster.links.link import active_aeorsync_connections
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import (
@@ -170,7 +170,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
 
 def _require_holders(node: Node) -> None:
     """Check that every file stored only on other nodes is on a reachable node. Blocking."""
-    links = active_nodes(node.member.links.all.values())
+    links = active_aeorsync_connections(node.member.links.all.values())
     reached = {link.record.node_id for link in links} | {node.member.node_id}
     with node.repository.view() as view:
         for key, data in view.walk():

@@ -422,6 +422,6 @@ class FullPullTimer:
         return is_stuck
 
 
-def active_nodes(links: Iterable[Link]) -> list[Link]:
+def active_aeorsync_connections(links: Iterable[Link]) -> list[Link]:
     """Return the active links that lead to aeorsync nodes."""
     return [link for link in links if link.is_active and link.versionless is None]

@@ -26,7 +26,7 @@ import msgspec
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import active_nodes
+from aeorsync.cluster.links.link import active_aeorsync_connections
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
 from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
@@ -283,7 +283,7 @@ class Departure:
         """Return the reachable nodes that replicate everything and are not leaving."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
-        links = active_nodes(self._holdings.links().values())
+        links = active_aeorsync_connections(self._holdings.links().values())
         reached = frozenset(link.record.node_id for link in links if link.record.node_id)
         return reached & voters.members - {self._node_id} - voters.filtered.keys() - leaving
 
