@@ -29,7 +29,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
 )
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link, active_aeorsync_connections
+from aeorsync.cluster.links.link import PeerConnection, active_aeorsync_connections
 from aeorsync.cluster.links.mesh import Mesh
 from aeorsync.cluster.links.registry import (
     LinkRegistry,
@@ -149,7 +149,7 @@ class Member:
             self.rights,
         )
 
-        def links() -> Mapping[int, Link]:
+        def links() -> Mapping[int, PeerConnection]:
             return self.links.all
 
         self.guarantees = ConsistencyGuarantees(
@@ -431,6 +431,6 @@ class Member:
             raise ConflictError(f"{address} is this node itself; nothing was changed")
 
 
-def _latency_sort_key(link: Link) -> tuple[bool, float]:
+def _latency_sort_key(link: PeerConnection) -> tuple[bool, float]:
     """Return a sort key by round-trip time, with peers that may be offline last."""
     return link.presence.state is not Availability.ACTIVE, link.status.clock.round_trip_ms

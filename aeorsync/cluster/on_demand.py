@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import Link, active_aeorsync_connections
+from aeorsync.cluster.links.link import PeerConnection, active_aeorsync_connections
 from aeorsync.errors import AeorError
 from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 
@@ -67,7 +67,7 @@ class TriggerReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def run_cycles(
-    links: Sequence[Link], *, force_activate: bool, is_push: bool
+    links: Sequence[PeerConnection], *, force_activate: bool, is_push: bool
 ) -> TriggerReport:
     """Run a cycle over every active link and wait for it, at most `SYNC_TIMEOUT_S` each.
 
@@ -92,12 +92,12 @@ async def run_cycles(
     )
 
 
-def _direction_allows(link: Link, *, is_push: bool) -> bool:
+def _direction_allows(link: PeerConnection, *, is_push: bool) -> bool:
     """Return whether the direction of a link allows a push, or a pull."""
     return link.record.pushes if is_push else link.record.pulls
 
 
-def _make_skipped_result(link: Link, *, is_push: bool) -> PeerSkipped:
+def _make_skipped_result(link: PeerConnection, *, is_push: bool) -> PeerSkipped:
     state = link.peer_state()
     reason = state.reason or "not active"
     if not _direction_allows(link, is_push=is_push):
@@ -106,7 +106,7 @@ def _make_skipped_result(link: Link, *, is_push: bool) -> PeerSkipped:
     return PeerSkipped(state.node_id, state.state, reason)
 
 
-async def _run_sync_cycle(link: Link, *, is_push: bool) -> PeerResult:
+async def _run_sync_cycle(link: PeerConnection, *, is_push: bool) -> PeerResult:
     node_id = link.record.peer_id
     if is_push and link.versionless is not None:
         text = "changes cannot be pushed to an AeorDB node, because it only pulls"
@@ -136,7 +136,7 @@ class RepairSummary:
     skipped: list[PeerAside]  # inactive links, and those to versionless peers
 
 
-async def repair_all(links: Sequence[Link]) -> RepairSummary:
+async def repair_all(links: Sequence[PeerConnection]) -> RepairSummary:
     """Compare trees over all active links at the same time."""
     selected = active_aeorsync_connections(links)
     results = await asyncio.gather(*(_repair(link) for link in selected))
@@ -147,7 +147,7 @@ async def repair_all(links: Sequence[Link]) -> RepairSummary:
     )
 
 
-async def _repair(link: Link) -> RepairResult:
+async def _repair(link: PeerConnection) -> RepairResult:
     node_id = link.record.peer_id
     try:
         async with asyncio.timeout(REPAIR_TIMEOUT_S):

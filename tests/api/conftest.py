@@ -37,7 +37,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import Absence
@@ -115,7 +115,7 @@ class NoHoldings:
 class NoLinks:
     """Fake peer connections for a node that has no peers."""
 
-    all: Mapping[int, Link] = {}
+    all: Mapping[int, PeerConnection] = {}
 
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the full scope, since no peer has announced one."""

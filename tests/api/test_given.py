@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cluster.feed import contents_of
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord
@@ -43,7 +43,7 @@ class Linked(NoMember):
         nobody = cast("Any", None)
         site = PeerConnectionContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
         self.links = LinkRegistry(site, self.roster, list, versionless_peers(repository))
-        self.link = Link(site, LinkRecord(id=1, address="http://edge", node_id=EDGE), nobody)
+        self.link = PeerConnection(site, LinkRecord(id=1, address="http://edge", node_id=EDGE), nobody)
         self.links.all[1] = self.link
 
     def change(self, *sync_paths: str) -> None:

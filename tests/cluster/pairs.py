@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
@@ -53,10 +53,10 @@ async def linked(
     interval: float = 60,
     commits: Bus[Committed] | None = None,
     **terms: Any,
-) -> AsyncIterator[Link]:
+) -> AsyncIterator[PeerConnection]:
     """Run a peer connection with the given settings. It connects at the first ``await``."""
 
-    async def claim(_: Link, node: int) -> None:
+    async def claim(_: PeerConnection, node: int) -> None:
         if node == ours.head.node:
             raise ConflictError("that address leads to this node itself")
 
@@ -68,17 +68,17 @@ async def linked(
     )
     record = LinkRecord(id=1, address=ADDRESS, **terms)
     LinkStore(ours).save(record)
-    link = Link(site, record, claim)
+    link = PeerConnection(site, record, claim)
     async with beside(keep_connected(link, nowhere, versionless_peers(ours))):
         yield link
 
 
-def status(link: Link) -> SyncStatus:
+def status(link: PeerConnection) -> SyncStatus:
     """Return the sync status of a peer connection."""
     return link.peer_state().sync_status
 
 
-async def settled(link: Link, peer: FakePeer) -> None:
+async def settled(link: PeerConnection, peer: FakePeer) -> None:
     """Wait until the connection listens to the peer and has no pending cycle."""
     await until(lambda: link.is_active and peer.listeners)
     await link.wait_for_pull()

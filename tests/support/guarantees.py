@@ -8,7 +8,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencySettings,
 )
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.runtime.clock import WallClock
@@ -20,7 +20,7 @@ from tests.support.peer import FakePeer
 def guarantees_alone(
     repository: Repository,
     wall: WallClock,
-    links: Mapping[int, Link] | None = None,
+    links: Mapping[int, PeerConnection] | None = None,
     terms: ConsistencySettings = EVENTUAL,
 ) -> ConsistencyGuarantees:
     """Those of a node whose links a test chooses; without any, it has none."""

@@ -57,7 +57,7 @@ from aeorsync.cluster.feed import (
     is_caught_up,
     iter_changes,
 )
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
 from aeorsync.cluster.links.versionless import StatesRequest
@@ -93,7 +93,7 @@ _log = get_logger(__name__)
 class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
-    def __init__(self, link: Link, peer: AeordbPeer, book: AeordbPeerBook) -> None:
+    def __init__(self, link: PeerConnection, peer: AeordbPeer, book: AeordbPeerBook) -> None:
         """Start a session with a peer from `identify_peer`. ``book`` holds its states."""
         self._link = link
         self._peer = peer
@@ -155,7 +155,7 @@ class AeordbPeers:
         self._secret = secret
         self._wall = wall
 
-    async def connect(self, link: Link, remote: PeerClient) -> AeordbSession:
+    async def connect(self, link: PeerConnection, remote: PeerClient) -> AeordbSession:
         """Identify the AeorDB node of a peer connection, and start a session.
 
         Raises:
@@ -182,7 +182,7 @@ class AeordbPeers:
         await blocking.run(self._book.forget, link)
 
     async def tell(
-        self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
+        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: StatesRequest
     ) -> DiffReply | StatesRequest:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         refuse_shared(self._repository.store)
@@ -301,7 +301,7 @@ class _PageFiller:
 class AeordbPuller:
     """The AeorDB node that sent a request."""
 
-    link: Link | None  # the peer connection, or None if it is not a peer
+    link: PeerConnection | None  # the peer connection, or None if it is not a peer
     is_ready: bool  # whether it may get changes now
     given: PeerScope  # the paths whose changes it may receive
 
@@ -315,7 +315,7 @@ class AeordbPuller:
 class AeordbPullers:
     """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop."""
 
-    links: Mapping[int, Link]
+    links: Mapping[int, PeerConnection]
     rights: WriteRights
     book: AeordbPeerBook
     links_book: LinkStore
@@ -347,14 +347,14 @@ class AeordbPullers:
             return AeordbPuller(None, is_ready=False, given=given)
         return AeordbPuller(None, is_ready=True, given=given)
 
-    async def _puller(self, link: Link) -> AeordbPuller:
+    async def _puller(self, link: PeerConnection) -> AeordbPuller:
         return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
 
     def _given(self, links: Sequence[LinkRecord]) -> PeerScope:
         return self.rights.narrow_scope(scope_of_all(links))
 
 
-async def _pull_first(link: Link) -> bool:
+async def _pull_first(link: PeerConnection) -> bool:
     """Pull from a peer; return whether it may get changes now."""
     if not link.record.pushes:
         return False

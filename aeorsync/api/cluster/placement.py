@@ -15,7 +15,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.links.link import Link, active_aeorsync_connections
+from aeorsync.cluster.links.link import PeerConnection, active_aeorsync_connections
 from aeorsync.cluster.placement.leaving import LeavingState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.paths import ROOT, TreePath, parse
@@ -245,7 +245,7 @@ def _own_work(node: Node) -> NodeWork:
     return NodeWork(node.member.node_id, node.member.rebalancer.moves, node.member.departure.state)
 
 
-async def _work_of(link: Link) -> list[NodeWork]:
+async def _work_of(link: PeerConnection) -> list[NodeWork]:
     """Return another node's progress, or nothing if it times out or runs an older version."""
     if link.remote is None:
         return []

@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.paths import TreePath, from_key, to_key
@@ -61,7 +61,7 @@ class ConsistencyGuarantees:
         self,
         context: PeerConnectionContext,
         roster: Roster,
-        links: Callable[[], Mapping[int, Link]],
+        links: Callable[[], Mapping[int, PeerConnection]],
         roles: Roles,
         terms: ConsistencySettings = EVENTUAL,
     ) -> None:
@@ -275,7 +275,7 @@ class ConsistencyGuarantees:
         return PeerLag(len(lacking), lag, len(waiting))
 
 
-async def _pull(link: Link) -> int | None:
+async def _pull(link: PeerConnection) -> int | None:
     """Pull everything from a peer; return its node id, or None if that failed."""
     with suppress(AeorError):
         report = await link.wait_for_pull()

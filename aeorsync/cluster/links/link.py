@@ -1,7 +1,7 @@
 """One link to a peer: its stored record, its state, and its pull loop.
 
 `cluster.links.session` connects the link and passes the connection to a session, which implements
-the peer's protocol. The session calls `Link.run_pull_loop`, which decides when a pull cycle runs:
+the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides when a pull cycle runs:
 
 - The first change notification of a burst starts a cycle immediately.
 - A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
@@ -53,14 +53,14 @@ _MAX_INTERVALS: Final = 10
 _log = get_logger(__name__)
 
 
-class Link:
+class PeerConnection:
     """The link to one peer. Belongs to one event loop."""
 
     def __init__(
         self,
         context: PeerConnectionContext,
         record: LinkRecord,
-        claim: "Callable[[Link, int], Awaitable[None]]",
+        claim: "Callable[[PeerConnection, int], Awaitable[None]]",
     ) -> None:
         """``claim`` raises ConflictError if the responding node is not valid for this link."""
         self.record = record
@@ -422,6 +422,6 @@ class FullPullTimer:
         return is_stuck
 
 
-def active_aeorsync_connections(links: Iterable[Link]) -> list[Link]:
+def active_aeorsync_connections(links: Iterable[PeerConnection]) -> list[PeerConnection]:
     """Return the active links that lead to aeorsync nodes."""
     return [link for link in links if link.is_active and link.versionless is None]

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import Remover
@@ -247,5 +247,5 @@ class Mesh:
         search.due_at = asyncio.get_running_loop().time() + pause
 
 
-def _has_synced(link: Link) -> bool:
+def _has_synced(link: PeerConnection) -> bool:
     return link.status.synced_at is not None or link.status.offered_at is not None

@@ -28,7 +28,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
@@ -83,7 +83,7 @@ class LinkRegistry:
         versionless: VersionlessPeers,
     ) -> None:
         """``helpers`` returns a new `PeerClient` for each active peer; the caller closes them."""
-        self.all: dict[int, Link] = {}  # by the id of their record, oldest first
+        self.all: dict[int, PeerConnection] = {}  # by the id of their record, oldest first
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
         context.direct_sources = self.direct_sources
@@ -110,7 +110,7 @@ class LinkRegistry:
         """Start no more links; the owner of the supervisor stops the running ones."""
         self._supervisor = None
 
-    def by_node_id(self, node_id: int) -> Link | None:
+    def by_node_id(self, node_id: int) -> PeerConnection | None:
         """Return the link whose recorded node id this is; None without one."""
         return next((x for x in self.all.values() if x.record.node_id == node_id), None)
 
@@ -145,7 +145,7 @@ class LinkRegistry:
         if link := self.by_node_id(header.node_id):
             await link.record_peer_filters(header.link_filters, kept_back=header.kept_back)
 
-    def find(self, node_id: int) -> Link | None:
+    def find(self, node_id: int) -> PeerConnection | None:
         """Return the link with this node id or placeholder id; None if there is none.
 
         A link whose node has never responded is shown under a placeholder id.
@@ -154,14 +154,14 @@ class LinkRegistry:
         placeholder = (x for x in self.all.values() if x.record.has_id(node_id))
         return self.by_node_id(node_id) or next(placeholder, None)
 
-    def require(self, node_id: int) -> Link:
+    def require(self, node_id: int) -> PeerConnection:
         """Return the result of `find`; raise NotFoundError if there is no such link."""
         link = self.find(node_id)
         if link is None:
             raise NotFoundError(f"there is no peer {node_id}")
         return link
 
-    def select(self, node_id: int | None) -> list[Link]:
+    def select(self, node_id: int | None) -> list[PeerConnection]:
         """Return the link to one peer, as `require` does, or all links for None."""
         return list(self.all.values()) if node_id is None else [self.require(node_id)]
 
@@ -219,7 +219,7 @@ class LinkRegistry:
 
     # Matching nodes to addresses
 
-    async def verify_responder(self, link: Link, node_id: int) -> None:
+    async def verify_responder(self, link: PeerConnection, node_id: int) -> None:
         """Check that the node that responds at a link's address is valid for that link.
 
         After a ConflictError, the task `_follow_address_changes` moves the links to their nodes'
@@ -230,7 +230,7 @@ class LinkRegistry:
             self._has_unexpected_responder.set()
             raise ConflictError(self._describe_responder(node_id, link.record.address))
 
-    async def _accepts_node(self, link: Link, node_id: int) -> bool:
+    async def _accepts_node(self, link: PeerConnection, node_id: int) -> bool:
         """Return whether a link may lead to another node than the recorded one."""
         if node_id == self._context.node_id or self.by_node_id(node_id) not in {None, link}:
             return False
@@ -297,20 +297,20 @@ class LinkRegistry:
                 if link in unanswered or (link is not known and self._is_abandoned(link)):
                     await self._remove(link)
 
-    def _is_abandoned(self, link: Link) -> bool:
+    def _is_abandoned(self, link: PeerConnection) -> bool:
         """Return whether a link whose address another node took may be removed."""
         since = link.status.behind_since
         is_plain = not link.record.explicit_settings().keys() - {"label"}
         is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_MS
         return is_plain and is_old and not link.is_active
 
-    def _find_by_address(self, address: str) -> Link | None:
+    def _find_by_address(self, address: str) -> PeerConnection | None:
         """Return the link with this address, else one that had it before; None without one."""
         now = (x for x in self.all.values() if x.record.address == address)
         before = (x for x in self.all.values() if address in x.record.others)
         return next(now, None) or next(before, None)
 
-    def _find_by_node_or_address(self, address: str, node_id: int) -> Link | None:
+    def _find_by_node_or_address(self, address: str, node_id: int) -> PeerConnection | None:
         """Return the link to a node, else one with its address that no node has answered yet."""
         at = self._find_by_address(address)
         return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
@@ -332,7 +332,7 @@ class LinkRegistry:
         self._start_connection(link)
         return link.peer_state()
 
-    async def _apply_changes(self, link: Link, changes: dict[str, object]) -> PeerState:
+    async def _apply_changes(self, link: PeerConnection, changes: dict[str, object]) -> PeerState:
         changes = changed_fields(link.record, changes)
         if RESTART_FIELDS.isdisjoint(changes):
             if changes:
@@ -347,7 +347,7 @@ class LinkRegistry:
             self._start_connection(link)
         return link.peer_state()
 
-    async def _remove(self, link: Link) -> None:
+    async def _remove(self, link: PeerConnection) -> None:
         await self._stop(link)
         await blocking.run(self._store.remove, link.record)
         await self._versionless.delete_peer_state(link.record.id)
@@ -356,16 +356,16 @@ class LinkRegistry:
             self.discovery.remember_address(link.record.node_id, link.record.address)
         _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
 
-    def _create_connection(self, record: LinkRecord) -> Link:
-        link = self.all[record.id] = Link(self._context, record, self.verify_responder)
+    def _create_connection(self, record: LinkRecord) -> PeerConnection:
+        link = self.all[record.id] = PeerConnection(self._context, record, self.verify_responder)
         return link
 
-    def _start_connection(self, link: Link) -> None:
+    def _start_connection(self, link: PeerConnection) -> None:
         if self._supervisor is not None and link.record.enabled:
             run = partial(keep_connected, link, self._find_peer_address, self._versionless)
             self._supervisor.start(_task_name(link), run)
 
-    async def _stop(self, link: Link) -> None:
+    async def _stop(self, link: PeerConnection) -> None:
         if self._supervisor is not None:
             await self._supervisor.stop(_task_name(link))
 
@@ -375,7 +375,7 @@ def _safe_address_changes(link: LinkRecord, address: str) -> dict[str, object]:
     return {} if is_tls_downgrade(address, link.address) else link.address_changes(address)
 
 
-def _task_name(link: Link) -> str:
+def _task_name(link: PeerConnection) -> str:
     return f"link {link.record.id}"
 
 
@@ -552,7 +552,7 @@ class PresenceWatch:
 
     def __init__(
         self,
-        links: Callable[[], Iterable[Link]],
+        links: Callable[[], Iterable[PeerConnection]],
         wall: WallClock,
         heartbeat_s: int,
     ) -> None:

@@ -29,7 +29,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import ANSWER_S
 from aeorsync.cluster.links.versionless import Session, VersionlessPeers
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_id
@@ -104,7 +104,7 @@ that are left, since their writers may have left the cluster."""
 _log = get_logger(__name__)
 
 
-async def keep_connected(link: Link, find: AddressFinder, versionless: VersionlessPeers) -> None:
+async def keep_connected(link: PeerConnection, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
     mark = await blocking.run(LinkStore(link.context.repository).pull_position, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
@@ -131,7 +131,7 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
         )
 
 
-async def _connect(link: Link, versionless: VersionlessPeers) -> None:
+async def _connect(link: PeerConnection, versionless: VersionlessPeers) -> None:
     """Run one session with the node at the address of a link, until the connection ends."""
     remote = link.context.dial(link.record.address)
     remote.throttle = link.throttle
@@ -156,7 +156,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
 class NodeSession:
     """One connection to an aeorsync node. Belongs to one event loop."""
 
-    def __init__(self, link: Link, remote: PeerClient) -> None:
+    def __init__(self, link: PeerConnection, remote: PeerClient) -> None:
         """Begin; ``remote`` leads to the address of ``link``, and the caller closes it."""
         self._context = context = link.context
         self._link = link
@@ -353,7 +353,7 @@ class NodeSession:
                 self._link.pusher.record_peer_pull()
 
     async def _pull(self, ahead: str | None) -> Report:
-        """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `Link.run_pull_loop`."""
+        """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `PeerConnection.run_pull_loop`."""
         context, record = self._context, self._link.record
         if context.roster is not None:
             await context.roster.admit(record.peer_id)

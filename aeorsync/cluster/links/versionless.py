@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply
@@ -39,15 +39,15 @@ class StatesRequest:
 class VersionlessPeers(Protocol):
     """Exchanges files with versionless peers. Belongs to one event loop."""
 
-    async def connect(self, link: Link, remote: PeerClient) -> Session:
+    async def connect(self, link: PeerConnection, remote: PeerClient) -> Session:
         """Identify the node at the address of a link, and start a session.
 
-        Sets `Link.versionless` until the connection ends. Raises AeorError if no compatible node
+        Sets `PeerConnection.versionless` until the connection ends. Raises AeorError if no compatible node
         responds.
         """
 
     async def tell(
-        self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
+        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: StatesRequest
     ) -> DiffReply | StatesRequest:
         """Return the response to a request.
 

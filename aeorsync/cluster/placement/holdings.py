@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.placement.survey import SurplusFile, survey
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.core.hashing import content_hash, parse_hash
@@ -76,7 +76,7 @@ class Holdings:
     """Exchanges storage confirmations with other nodes. Belongs to one event loop."""
 
     def __init__(
-        self, repository: Repository, links: Callable[[], Mapping[int, Link]], wall: WallClock
+        self, repository: Repository, links: Callable[[], Mapping[int, PeerConnection]], wall: WallClock
     ) -> None:
         self.repository = repository
         self.links = links
@@ -199,7 +199,7 @@ class Holdings:
             self.lost.update(one for one in past if one not in kept)
         return kept
 
-    def link_to(self, node_id: int) -> Link | None:
+    def link_to(self, node_id: int) -> PeerConnection | None:
         """Return the link that leads to a node, active or not."""
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 

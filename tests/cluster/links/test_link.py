@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.peers.records import Direction, LinkDefaults, LinkStore
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.usefixtures("short_pauses")
 BAD = (b"bad", b"\xc1")
 
 
-async def cycles(link: Link, count: int) -> None:
+async def cycles(link: PeerConnection, count: int) -> None:
     """Wait for more than ``count`` further successful cycles."""
     before = status(link).total_syncs
     await until(lambda: status(link).total_syncs > before + count)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster.links import loops
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.cluster.push import PushPolicy, PushReport
@@ -39,7 +39,7 @@ def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
 
 
 @asynccontextmanager
-async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[Link]:
+async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[PeerConnection]:
     """Run an active peer connection that is notified of local commits."""
     with closing(Bus[Committed]()) as commits:
         ours.add_commit_listener(commits.publish_threadsafe)

@@ -10,7 +10,7 @@ from typing import Any
 from unittest.mock import patch
 
 from aeorsync.cluster.acknowledgements.voters import PeerPosition
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Handover
@@ -140,7 +140,7 @@ DEFECTS: dict[str, Defect] = {
     "votes though it was put back": lambda: patch(
         "tests.tools.simulation.nodes.note_copy", lambda _: None
     ),
-    "moves data before the clocks agree": _patched(Link, "apply_clock_check", lambda *_: True),
+    "moves data before the clocks agree": _patched(PeerConnection, "apply_clock_check", lambda *_: True),
     "confirms what another process drops": _patched(Holdings, "_end_release", _end_own_release),
     "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(

@@ -21,7 +21,7 @@ from unittest.mock import patch
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.history_handover import fetch_past
 from aeorsync.cluster.placement.holdings import Holdings
@@ -112,7 +112,7 @@ class PlacedNode(Node):
         facts = NodeFacts(f"{self.id}", zone=ZONES[self.id % 2], topology=Topology.MESH)
         NodeMetadataStore(self.repository, facts).tell()
 
-    def links(self) -> dict[int, Link]:
+    def links(self) -> dict[int, PeerConnection]:
         """The links to the other nodes, as they are now."""
         return {} if self.cluster is None else self.cluster.links(self)
 
@@ -260,9 +260,9 @@ class Placed(Small):
         there = self.staying()
         return a in there and b in there and frozenset((a.id, b.id)) not in self.apart
 
-    def links(self, node: PlacedNode) -> dict[int, Link]:
+    def links(self, node: PlacedNode) -> dict[int, PeerConnection]:
         """What a node has to the others."""
-        found: dict[int, Link] = {}
+        found: dict[int, PeerConnection] = {}
         for other in self.up():
             if other is node:
                 continue
@@ -278,7 +278,7 @@ class Placed(Small):
                     silence_s=2 * REPLACE_S if is_missed else 0.0,
                 ),
             )
-            found[other.id] = cast("Link", link)
+            found[other.id] = cast("PeerConnection", link)
         return found
 
     def wire(self, asker: Node, server: Node, fault: tuple[str, int] | None) -> Wire:
