@@ -40,7 +40,7 @@ def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) ->
     def is_pushed_without_grace_period() -> bool:
         news = os.urandom(8)
         b.put("/from/b.txt", news)
-        return seconds_until(lambda: a.read("/from/b.txt") == news) < loops.GRACE_S
+        return seconds_until(lambda: a.read("/from/b.txt") == news) < loops.FIRST_PUSH_DELAY_S
 
     wait_until(is_pushed_without_grace_period)  # a busy machine may delay any one attempt
     b.delete("/from/b.bin")

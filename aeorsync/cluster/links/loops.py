@@ -3,7 +3,7 @@
 Only a peer that accepts changes and does not pull them itself needs pushes. A push runs:
 
     user request       immediately, even if the peer pulls
-    interval           `GRACE_S` after the link became active, then at every interval, unless
+    interval           `FIRST_PUSH_DELAY_S` after the link became active, then at every interval, unless
                        the peer has pulled since; an empty offer checks whether it pulls now
     local commit       immediately, if the peer did not pull at the last check
     after a failure    with exponential backoff
@@ -53,7 +53,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.writer import Committed
 
-GRACE_S: Final = 2.0
+FIRST_PUSH_DELAY_S: Final = 2.0
 """Time that the peer has to activate its own link before this node pushes."""
 DEBOUNCE_S: Final = 0.05
 """Pause before a push, so that local commits close together are pushed together."""
@@ -117,7 +117,7 @@ class PushLoop:
     def record_peer_pull(self) -> None:
         """Postpone the next push until the peer has had time to pull again."""
         now = asyncio.get_running_loop().time()
-        self._pulls_until = now + self._context.sync_interval_s + GRACE_S
+        self._pulls_until = now + self._context.sync_interval_s + FIRST_PUSH_DELAY_S
         if not self._failures:
             self._due_at = self._pulls_until
 
@@ -132,7 +132,7 @@ class PushLoop:
         # complete push per connection therefore also offers the changes that came from the peer.
         self._offers_echo = True
         self._knowledge_due_at = asyncio.get_running_loop().time()
-        self._due_at = self._knowledge_due_at + GRACE_S
+        self._due_at = self._knowledge_due_at + FIRST_PUSH_DELAY_S
         if self._context.commits is None:
             await self._schedule_pushes(make_context)
             return

@@ -32,7 +32,7 @@ FULL = (503, b'{"error": "the disk is full"}')
 @pytest.fixture
 def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
     """Return a peer that cannot pull from this node."""
-    monkeypatch.setattr(loops, "GRACE_S", 0.02)
+    monkeypatch.setattr(loops, "FIRST_PUSH_DELAY_S", 0.02)
     monkeypatch.setattr(loops, "DEBOUNCE_S", 0.001)
     monkeypatch.setattr(loops, "BACK_OFF_S", 0.02)
     return FakePeer(theirs, stance=PushPolicy())
