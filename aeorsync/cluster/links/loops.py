@@ -18,7 +18,7 @@ A repair compares the peer's trees with this node's, and merges the differences:
     peer request     `ASKED_PAUSE_S`; the peer found something that this node lacks
     mismatch         `MISMATCH_PAUSE_S`; nothing changes and the peer has sent everything, but
                      the trees still differ
-    routine          `ROUTINE_S`
+    routine          `ROUTINE_REPAIR_INTERVAL_S`
 
 The pause before a background repair doubles after each run that failed, or that changed nothing
 despite a mismatch or a peer request. Two peers that can never converge, because one accepts
@@ -63,7 +63,7 @@ _MAX_WAITING: Final = 16
 ContextFactory = Callable[[], PeerContext]
 """Returns the context for a new cycle."""
 
-ROUTINE_S: Final = 6 * 3600.0
+ROUTINE_REPAIR_INTERVAL_S: Final = 6 * 3600.0
 MISMATCH_PAUSE_S: Final = 300.0
 """Initial pause between repairs that are triggered by a suspected mismatch."""
 ASKED_PAUSE_S: Final = 2.0
@@ -352,16 +352,16 @@ class RepairLoop:
     def _due_in_s(self, began: float) -> float:
         if self._waiters:
             return 0
-        pause = ROUTINE_S
+        pause = ROUTINE_REPAIR_INTERVAL_S
         if self._has_mismatch:
             pause = MISMATCH_PAUSE_S
         if self._peer_asks:
             pause = ASKED_PAUSE_S
         is_first = self._ran_at is None
-        if is_first and pause < ROUTINE_S:
+        if is_first and pause < ROUTINE_REPAIR_INTERVAL_S:
             return 0
         since = began if self._ran_at is None else self._ran_at
-        pause = min(pause * 2.0 ** min(self._ineffective_runs, 64), ROUTINE_S)
+        pause = min(pause * 2.0 ** min(self._ineffective_runs, 64), ROUTINE_REPAIR_INTERVAL_S)
         return since + pause - asyncio.get_running_loop().time()
 
 

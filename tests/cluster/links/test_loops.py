@@ -284,12 +284,12 @@ async def test_unsuccessful_repairs_back_off(
 async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loops, "ROUTINE_S", 0.001)
+    monkeypatch.setattr(loops, "ROUTINE_REPAIR_INTERVAL_S", 0.001)
     monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.001)
     repairs = RepairLoop(lambda _: None)
     async with beside(repairs.run(lambda: context(ours, peer))):
         await until(lambda: peer.count("/sync/nodes") > 25)
-        monkeypatch.setattr(loops, "ROUTINE_S", 3600)
+        monkeypatch.setattr(loops, "ROUTINE_REPAIR_INTERVAL_S", 3600)
         await repairs.wait_for_repair()
         put(peer.repository, "/a", b"one")
         repairs.report_mismatch()
@@ -299,7 +299,7 @@ async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(
 async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
+    monkeypatch.setattr(loops, "ROUTINE_REPAIR_INTERVAL_S", 0.005)
     put(peer.repository, "/in/a", b"one")
     put(peer.repository, "/out/b", b"two")
     repairs = RepairLoop(lambda _: None)
