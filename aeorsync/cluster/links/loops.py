@@ -15,7 +15,7 @@ A repair compares the peer's trees with this node's, and merges the differences:
     trigger          pause since the last run
     -------          ------------------------
     user request     none; the repair then runs at full speed
-    peer request     `ASKED_PAUSE_S`; the peer found something that this node lacks
+    peer request     `PEER_REQUEST_PAUSE_S`; the peer found something that this node lacks
     mismatch         `MISMATCH_PAUSE_S`; nothing changes and the peer has sent everything, but
                      the trees still differ
     routine          `ROUTINE_REPAIR_INTERVAL_S`
@@ -66,7 +66,7 @@ ContextFactory = Callable[[], PeerContext]
 ROUTINE_REPAIR_INTERVAL_S: Final = 6 * 3600.0
 MISMATCH_PAUSE_S: Final = 300.0
 """Initial pause between repairs that are triggered by a suspected mismatch."""
-ASKED_PAUSE_S: Final = 2.0
+PEER_REQUEST_PAUSE_S: Final = 2.0
 """Pause between two runs that the peer asked for, before it doubles."""
 
 R = TypeVar("R")
@@ -356,7 +356,7 @@ class RepairLoop:
         if self._has_mismatch:
             pause = MISMATCH_PAUSE_S
         if self._peer_asks:
-            pause = ASKED_PAUSE_S
+            pause = PEER_REQUEST_PAUSE_S
         is_first = self._ran_at is None
         if is_first and pause < ROUTINE_REPAIR_INTERVAL_S:
             return 0

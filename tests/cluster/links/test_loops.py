@@ -262,7 +262,7 @@ async def test_unsuccessful_repairs_back_off(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch, *, fails: bool
 ) -> None:
     monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.01)
-    monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
+    monkeypatch.setattr(loops, "PEER_REQUEST_PAUSE_S", 0.01)
     peer.status = {"/sync/nodes": (200, b"no frames")} if fails else {}
     repairs, began = RepairLoop(lambda _: None), time.monotonic()
 
