@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
+from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
@@ -86,7 +86,7 @@ class PeerConnection:
         self._partial_cursor: str | None = None
         self._is_stopped = False
         self._retry_requested = asyncio.Event()
-        self._waiters = Waiters[Report]("cycle")
+        self._waiters = ReportWaiters[Report]("cycle")
         self._record_lock = asyncio.Lock()
 
     @property

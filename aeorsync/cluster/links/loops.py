@@ -26,7 +26,7 @@ nothing from the other, therefore cause little load. A link with filters is repa
 request, because its trees are not meant to be equal. If the connection breaks during a run, the
 triggers are kept and the run is repeated.
 
-In both loops, a user's request waits for a complete run that starts after it (`Waiters`).
+In both loops, a user's request waits for a complete run that starts after it (`ReportWaiters`).
 """
 
 import asyncio
@@ -93,7 +93,7 @@ class PushLoop:
         self._knowledge_due_at = 0.0
         self._partial_position: tuple[LinkRecord, str] | None = None
         self._push_requested = asyncio.Event()
-        self._waiters = Waiters[Report]("cycle")
+        self._waiters = ReportWaiters[Report]("cycle")
 
     async def wait_for_push(self) -> Report:
         """Wait for a whole push cycle that begins after this call, and return its report.
@@ -260,7 +260,7 @@ class RepairLoop:
         self._requested = asyncio.Event()
         self._has_mismatch = False
         self._peer_asks = False
-        self._waiters = Waiters[RepairReport]("repair")
+        self._waiters = ReportWaiters[RepairReport]("repair")
         self._ineffective_runs = 0
         self._began: float | None = None
         self._ran_at: float | None = None
@@ -365,7 +365,7 @@ class RepairLoop:
         return since + pause - asyncio.get_running_loop().time()
 
 
-class Waiters(Generic[R]):
+class ReportWaiters(Generic[R]):
     """Callers that wait for a run; each gets the report of one run that began after its call.
 
     Belongs to one event loop.
@@ -386,9 +386,9 @@ class Waiters(Generic[R]):
         self._futures.append(waiter)
         return waiter
 
-    def take(self) -> "Waiters[R]":
+    def take(self) -> "ReportWaiters[R]":
         """Move the current waiters into a new object, for the run that is starting."""
-        taken = Waiters[R](self._what)
+        taken = ReportWaiters[R](self._what)
         taken._futures, self._futures = self._futures, []
         return taken
 
@@ -414,7 +414,7 @@ class _RepairRequest:
 
     has_mismatch: bool
     peer_asks: bool
-    waiters: Waiters[RepairReport]
+    waiters: ReportWaiters[RepairReport]
 
     @property
     def is_routine(self) -> bool:
