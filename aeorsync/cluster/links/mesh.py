@@ -36,7 +36,7 @@ from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
 
-PAUSE_S: Final = 1.0
+RECONCILE_PAUSE_S: Final = 1.0
 """Pause between checks of the links; membership changes are handled immediately."""
 IDLE_S: Final = 30.0
 """Pause between checks while there is nothing to do."""
@@ -148,7 +148,7 @@ class Mesh:
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )
         if own.topology is not Topology.MESH:
-            return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
+            return RECONCILE_PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         callers, self._recent_callers = self._recent_callers, set()
         await self._allow_reconnecting(callers)
         wanted = await self._roster.auto_connectable_ids(

@@ -27,7 +27,7 @@ ME = NodeFacts("me", topology=Topology.JOINING)
 
 @pytest.fixture(autouse=True)
 def _node_2_is_linked_to_node_3(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mesh, "PAUSE_S", 0.01)
+    monkeypatch.setattr(mesh, "RECONCILE_PAUSE_S", 0.01)
     monkeypatch.setattr(mesh, "BACK_OFF_S", 0.01)
     Members(ours).write([1, 2, 3])
     say(ours, 2, linked=(3,))
