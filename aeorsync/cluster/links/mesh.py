@@ -38,7 +38,7 @@ from aeorsync.storage.records.node_facts import NodeFacts
 
 RECONCILE_PAUSE_S: Final = 1.0
 """Pause between checks of the links; membership changes are handled immediately."""
-IDLE_S: Final = 30.0
+IDLE_PAUSE_S: Final = 30.0
 """Pause between checks while there is nothing to do."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 60.0
@@ -137,7 +137,7 @@ class Mesh:
         members = await self._roster.members()
         own, me = self._roster.facts.own, members.get(self._context.node_id)
         if own is None or me is None or me.is_removed:
-            return IDLE_S
+            return IDLE_PAUSE_S
         await self._publish_topology(own, members)
         facts = await blocking.run(self._roster.facts.all)
         own = facts[self._context.node_id]
@@ -148,7 +148,7 @@ class Mesh:
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )
         if own.topology is not Topology.MESH:
-            return RECONCILE_PAUSE_S if own.topology is Topology.JOINING else IDLE_S
+            return RECONCILE_PAUSE_S if own.topology is Topology.JOINING else IDLE_PAUSE_S
         callers, self._recent_callers = self._recent_callers, set()
         await self._allow_reconnecting(callers)
         wanted = await self._roster.auto_connectable_ids(
@@ -230,7 +230,7 @@ class Mesh:
         ]
         await asyncio.gather(*map(self._try_connect, due))
         ahead = [search.due_at for search in self._searches.values()]
-        return min(IDLE_S, max(0.0, min(ahead, default=now + IDLE_S) - now))
+        return min(IDLE_PAUSE_S, max(0.0, min(ahead, default=now + IDLE_PAUSE_S) - now))
 
     async def _try_connect(self, node_id: int) -> None:
         """Link to a member if it responds at any known address."""
