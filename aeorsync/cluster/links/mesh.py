@@ -42,7 +42,7 @@ IDLE_PAUSE_S: Final = 30.0
 """Pause between checks while there is nothing to do."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 60.0
-ALONE_S: Final = 5.0
+FIRST_PEER_TIMEOUT_S: Final = 5.0
 """Time that a joining node waits for its first link."""
 SPREAD_S: Final = 0.1
 """Seconds per member over which the nodes stagger their first requests to a new member."""
@@ -192,7 +192,7 @@ class Mesh:
         # The first link is added after the members are recorded. If none is added, the other nodes
         # link to this one.
         self._alone_since = self._alone_since or now
-        return now < self._alone_since + ALONE_S
+        return now < self._alone_since + FIRST_PEER_TIMEOUT_S
 
     async def _remove_mesh_connections(self, node_ids: Iterable[int]) -> None:
         """Remove the links to some nodes, if the mesh made them."""
