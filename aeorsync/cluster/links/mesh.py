@@ -44,7 +44,7 @@ BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 60.0
 FIRST_PEER_TIMEOUT_S: Final = 5.0
 """Time that a joining node waits for its first link."""
-SPREAD_S: Final = 0.1
+STAGGER_PER_MEMBER_S: Final = 0.1
 """Seconds per member over which the nodes stagger their first requests to a new member."""
 _MAX_CONCURRENT: Final = 4
 _log = get_logger(__name__)
@@ -216,7 +216,7 @@ class Mesh:
     async def _connect_due_members(self, wanted: set[int], callers: set[int], members: int) -> float:
         """Try to link to the members that are due; return the seconds until the next is due."""
         now = asyncio.get_running_loop().time()
-        spread = SPREAD_S * members * self._context.jitter()
+        spread = STAGGER_PER_MEMBER_S * members * self._context.jitter()
         for node_id in callers:
             self._searches.pop(node_id, None)
         self._searches = {
