@@ -54,7 +54,7 @@ from aeorsync.storage.random_ids import new_node_id
 from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 
-ABANDONED_MS: Final = 24 * 3_600_000
+ABANDONED_AFTER_MS: Final = 24 * 3_600_000
 """Time after which a link with default settings is removed, if another node has taken its address
 and its own node has not been found."""
 
@@ -301,7 +301,7 @@ class LinkRegistry:
         """Return whether a link whose address another node took may be removed."""
         since = link.status.behind_since
         is_plain = not link.record.explicit_settings().keys() - {"label"}
-        is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_MS
+        is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_AFTER_MS
         return is_plain and is_old and not link.is_active
 
     def _find_by_address(self, address: str) -> PeerConnection | None:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.cluster.links.registry import ABANDONED_MS
+from aeorsync.cluster.links.registry import ABANDONED_AFTER_MS
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import LinkStore, PeerState
 from aeorsync.errors import ConflictError
@@ -150,7 +150,7 @@ async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(
         await peer.hang_up()
         await until(lambda: len(member.peers()) == 3 and not is_at(member, 2, B))
         third.clock_ms = clock.now_ms
-        clock.now += ABANDONED_MS
+        clock.now += ABANDONED_AFTER_MS
         await until(lambda: [one.node_id for one in member.peers()] == [4, 3])
 
 
