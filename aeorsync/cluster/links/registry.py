@@ -58,7 +58,7 @@ ABANDONED_AFTER_MS: Final = 24 * 3_600_000
 """Time after which a link with default settings is removed, if another node has taken its address
 and its own node has not been found."""
 
-_MAX_HEARD: Final = 1000
+_MAX_REMEMBERED_ADDRESSES: Final = 1000
 _MAX_HELPERS: Final = 3
 _MAX_VACANT: Final = 16
 _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
@@ -416,7 +416,7 @@ class PeerDiscovery:
         """Remember an observed or advertised address of a node."""
         self._observed_addresses.pop(node_id, None)
         self._observed_addresses[node_id] = address
-        if len(self._observed_addresses) > _MAX_HEARD:
+        if len(self._observed_addresses) > _MAX_REMEMBERED_ADDRESSES:
             del self._observed_addresses[next(iter(self._observed_addresses))]
 
     async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
