@@ -59,7 +59,7 @@ ABANDONED_AFTER_MS: Final = 24 * 3_600_000
 and its own node has not been found."""
 
 _MAX_REMEMBERED_ADDRESSES: Final = 1000
-_MAX_HELPERS: Final = 3
+_MAX_PEERS_TO_QUERY: Final = 3
 _MAX_VACANT: Final = 16
 _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
@@ -467,7 +467,7 @@ class PeerDiscovery:
         helpers = self._dial_active_peers()
         try:
             found = await asyncio.gather(
-                *(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_HELPERS])
+                *(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_PEERS_TO_QUERY])
             )
         finally:
             for helper in helpers:
