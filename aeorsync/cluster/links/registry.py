@@ -60,7 +60,7 @@ and its own node has not been found."""
 
 _MAX_REMEMBERED_ADDRESSES: Final = 1000
 _MAX_PEERS_TO_QUERY: Final = 3
-_MAX_VACANT: Final = 16
+_MAX_VACATED_ADDRESSES: Final = 16
 _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
 IDENTIFY_TIMEOUT_S: Final = 1.0
@@ -440,7 +440,7 @@ class PeerDiscovery:
         found = await self._probe_addresses(node_id, known)
         if found is None:
             more = _without_downgrades(
-                best, [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACANT]]
+                best, [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACATED_ADDRESSES]]
             )
             found = await self._probe_addresses(node_id, [one for one in more if one not in known])
         return found
