@@ -239,7 +239,7 @@ async def test_removed_peer_is_notified_and_forgotten(
 async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
     peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
-    monkeypatch.setattr(registry, "LEAVE_S", 0.05)
+    monkeypatch.setattr(registry, "REMOVAL_NOTICE_TIMEOUT_S", 0.05)
     async with network.member(B) as member:
         peer.down = fault == "down"
         peer.hang = {"/sync/leave"} if fault == "hangs" else set()

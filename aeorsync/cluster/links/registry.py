@@ -65,7 +65,7 @@ _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
 IDENTIFY_TIMEOUT_S: Final = 1.0
 """Timeout for requesting a peer's node id."""
-LEAVE_S: Final = 2.0
+REMOVAL_NOTICE_TIMEOUT_S: Final = 2.0
 """Timeout for notifying a peer that its link was removed."""
 _BACK: Final = {"pull": "push", "push": "pull"}
 
@@ -533,7 +533,7 @@ async def notify_removal(context: PeerConnectionContext, record: LinkRecord) -> 
     remote = context.dial(record.address)
     try:
         # Any response is a success: the peer has removed its link, or had none.
-        await remote.leave(context.node_id, record.node_id, LEAVE_S)
+        await remote.leave(context.node_id, record.node_id, REMOVAL_NOTICE_TIMEOUT_S)
     except AeorError as error:
         _log.warning(
             "peer could not be notified of the removal", peer=record.address, why=error.message
