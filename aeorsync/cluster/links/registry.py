@@ -67,7 +67,7 @@ IDENTIFY_TIMEOUT_S: Final = 1.0
 """Timeout for requesting a peer's node id."""
 REMOVAL_NOTICE_TIMEOUT_S: Final = 2.0
 """Timeout for notifying a peer that its link was removed."""
-_BACK: Final = {"pull": "push", "push": "pull"}
+_OPPOSITE_DIRECTIONS: Final = {"pull": "push", "push": "pull"}
 
 _log = get_logger(__name__)
 
@@ -515,7 +515,7 @@ async def fetch_node_id(context: PeerConnectionContext, address: str) -> int | N
 
 def reverse_direction(direction: str) -> str:
     """Return a direction as the node at the other end of the link sees it."""
-    return _BACK.get(direction, direction)
+    return _OPPOSITE_DIRECTIONS.get(direction, direction)
 
 
 async def set_remote_direction(remote: PeerClient, node_id: int, direction: str) -> None:
