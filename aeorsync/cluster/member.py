@@ -32,7 +32,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection, active_aeorsync_connections
 from aeorsync.cluster.links.mesh import Mesh
 from aeorsync.cluster.links.registry import (
-    LinkRegistry,
+    PeerConnectionRegistry,
     PresenceWatch,
     fetch_node_id,
     notify_removal,
@@ -166,7 +166,7 @@ class Member:
             self._context, self.holdings, self.guarantees, self.snapshot_trees
         )
         self.versionless = versionless
-        self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)
+        self.links = PeerConnectionRegistry(self._context, self.roster, self.dial_active_peers, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
         self._watch = PresenceWatch(self.links.all.values, wall, defaults.detector.heartbeat_s)
         self._stack = AsyncExitStack()

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.cluster.feed import contents_of
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection
-from aeorsync.cluster.links.registry import LinkRegistry
+from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.core.auth.tokens import SYNC_SCOPE
@@ -42,7 +42,7 @@ class Linked(NoMember):
         self.roster = Roster(repository)
         nobody = cast("Any", None)
         site = PeerConnectionContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
-        self.links = LinkRegistry(site, self.roster, list, versionless_peers(repository))
+        self.links = PeerConnectionRegistry(site, self.roster, list, versionless_peers(repository))
         self.link = PeerConnection(site, LinkRecord(id=1, address="http://edge", node_id=EDGE), nobody)
         self.links.all[1] = self.link
 

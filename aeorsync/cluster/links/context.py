@@ -46,5 +46,5 @@ class PeerConnectionContext:
     acknowledge: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
-    # Returns the nodes that this node pulls all changes from directly; set by `LinkRegistry`.
+    # Returns the nodes that this node pulls all changes from directly; set by `PeerConnectionRegistry`.
     direct_sources: Callable[[], set[int]] = set

@@ -207,7 +207,7 @@ class PeerConnection:
             self._publish_change()
 
     async def record_node_id(self, node_id: int) -> None:
-        """Record the id of the responding node, unless `LinkRegistry.verify_responder` rejects it."""
+        """Record the id of the responding node, unless `PeerConnectionRegistry.verify_responder` rejects it."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
             await self.update_record(node_id=node_id)

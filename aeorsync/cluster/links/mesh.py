@@ -25,7 +25,7 @@ from typing import Final
 
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection
-from aeorsync.cluster.links.registry import LinkRegistry
+from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import Remover
 from aeorsync.core.auth.serials import Serial
@@ -64,7 +64,7 @@ class Mesh:
     def __init__(
         self,
         context: PeerConnectionContext,
-        links: LinkRegistry,
+        links: PeerConnectionRegistry,
         roster: Roster,
         leaving: Callable[[], frozenset[int]] = frozenset,
     ) -> None:

@@ -72,7 +72,7 @@ _OPPOSITE_DIRECTIONS: Final = {"pull": "push", "push": "pull"}
 _log = get_logger(__name__)
 
 
-class LinkRegistry:
+class PeerConnectionRegistry:
     """The links of one node. Belongs to its event loop."""
 
     def __init__(
