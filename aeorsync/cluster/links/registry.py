@@ -467,7 +467,7 @@ class PeerDiscovery:
         helpers = self._dial_active_peers()
         try:
             found = await asyncio.gather(
-                *(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_PEERS_TO_QUERY])
+                *(_query_peer_for_address(one, node_id) for one in helpers[:_MAX_PEERS_TO_QUERY])
             )
         finally:
             for helper in helpers:
@@ -475,7 +475,7 @@ class PeerDiscovery:
         return [address for address in found if address is not None]
 
 
-async def _ask_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
+async def _query_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
         response = await helper.connection.call(
