@@ -483,12 +483,12 @@ async def _query_peer_for_address(helper: PeerClient, node_id: int) -> str | Non
         )
         members = msgspec.json.decode(response, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
-        return None if address is None else _seen_from(helper.address, parse_address(address))
+        return None if address is None else _replace_loopback_host(helper.address, parse_address(address))
     except (AeorError, *DECODE_ERRORS):
         return None
 
 
-def _seen_from(helper: str, address: str) -> str:
+def _replace_loopback_host(helper: str, address: str) -> str:
     """Return an address given by a peer, with the peer's host in place of ``localhost``."""
     parts = urlsplit(address)
     if parts.hostname not in _LOOPBACK_HOSTS:
