@@ -43,6 +43,6 @@ def network(ours: Repository, peer: FakePeer, third: FakePeer) -> Network:
 
 @pytest.fixture
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "HONEYMOON_S", 0.01)
+    monkeypatch.setattr(session, "HONEYMOON_RETRY_S", 0.01)
     monkeypatch.setattr(session, "BACK_OFF_S", 0.002)
     monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.001)

@@ -70,7 +70,7 @@ from aeorsync.wire.peers import (
     Taken,
 )
 
-HONEYMOON_S: Final = 5.0
+HONEYMOON_RETRY_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 300.0
@@ -141,7 +141,7 @@ async def _connect(link: PeerConnection, versionless: VersionlessPeers) -> None:
         while True:
             try:
                 while not link.apply_clock_check(await session.check_sync_blocker()):
-                    await link.wait_before_retry(HONEYMOON_S)
+                    await link.wait_before_retry(HONEYMOON_RETRY_S)
             except NotFoundError:
                 # Only a versionless peer lacks the clock probe route.
                 session = await versionless.connect(link, remote)

@@ -135,7 +135,7 @@ async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
 async def test_failed_probe_extends_the_honeymoon_and_is_reported(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "HONEYMOON_S", 0.1)
+    monkeypatch.setattr(session, "HONEYMOON_RETRY_S", 0.1)
 
     def second_to_none() -> int:
         if peer.count("/sync/clock") == 2:
