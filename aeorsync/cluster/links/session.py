@@ -77,7 +77,7 @@ BACK_OFF_CAP_S: Final = 300.0
 AddressFinder = Callable[[LinkRecord], Awaitable[str | None]]
 """Returns the address at which the node of a link answers; None if it is not known."""
 
-RELAY_S: Final = 5.0
+RELAY_WAIT_S: Final = 5.0
 """Seconds to wait for relayed changes to arrive directly from their origin."""
 RELAY_POLL_S: Final = 0.5
 """Pause between checks for the arrival of those changes."""
@@ -327,7 +327,7 @@ class NodeSession:
         clock = asyncio.get_running_loop().time
         while True:
             await self._has_relayed.wait()
-            until = clock() + RELAY_S
+            until = clock() + RELAY_WAIT_S
             while not (has_all := self._has_same_roots(self._relayed)) and clock() < until:
                 if not self._context.direct_sources().issuperset(self._relayed.via):
                     break

@@ -284,7 +284,7 @@ async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
     """Run the local node in sync with both peers, waiting ``patience_s`` for node 2."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(session, "RELAY_POLL_S", 0.01)
-        patch.setattr(session, "RELAY_S", patience_s)
+        patch.setattr(session, "RELAY_WAIT_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
                 await settled(member.links.by_node_id(peer.node_id), peer)
