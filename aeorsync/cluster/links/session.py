@@ -81,7 +81,7 @@ RELAY_WAIT_S: Final = 5.0
 """Seconds to wait for relayed changes to arrive directly from their origin."""
 RELAY_POLL_S: Final = 0.5
 """Pause between checks for the arrival of those changes."""
-EVENTS_S: Final = 150.0
+EVENT_STREAM_LIFETIME_S: Final = 150.0
 """Age at which an event stream is replaced. The peer closes the stream when its token expires,
 which would end the whole connection and any transfer in progress."""
 
@@ -285,7 +285,7 @@ class NodeSession:
     async def _listen(self) -> None:
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(EVENTS_S):
+                async with asyncio.timeout(EVENT_STREAM_LIFETIME_S):
                     await self._read_events()
 
     async def _read_events(self) -> None:

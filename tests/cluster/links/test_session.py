@@ -84,7 +84,7 @@ async def test_broken_connection_restarts_with_a_honeymoon(
 async def test_a_link_stays_up_while_its_event_stream_is_replaced(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "EVENTS_S", 0.05)
+    monkeypatch.setattr(session, "EVENT_STREAM_LIFETIME_S", 0.05)
     async with linked(ours, peer) as link:
         await until(lambda: peer.count("/sync/events") > 3)
         put(peer.repository, "/a", b"one")  # no event announces this write
@@ -94,7 +94,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
 
 
 def test_event_stream_is_replaced_before_its_token_expires() -> None:
-    assert session.EVENTS_S + connection.TOKEN_REUSE_S < PEER_TOKEN_SECONDS
+    assert session.EVENT_STREAM_LIFETIME_S + connection.TOKEN_REUSE_S < PEER_TOKEN_SECONDS
 
 
 # Clocks
