@@ -85,7 +85,7 @@ EVENT_STREAM_LIFETIME_S: Final = 150.0
 """Age at which an event stream is replaced. The peer closes the stream when its token expires,
 which would end the whole connection and any transfer in progress."""
 
-BURST: Final = 5
+INITIAL_CLOCK_PROBES: Final = 5
 """Probes in a row when a connection begins."""
 MAX_MISSED: Final = 3
 """Consecutive unanswered probes after which the clock comparison is no longer valid."""
@@ -235,9 +235,9 @@ class NodeSession:
     # Node id and clock
 
     async def _compare_clocks(self) -> str | None:
-        """Send `BURST` clock probes; return why data may not flow, or None if it may."""
+        """Send `INITIAL_CLOCK_PROBES` clock probes; return why data may not flow, or None if it may."""
         await self._check_identity(await self._clock.probe(self._remote))
-        for _ in range(BURST - 1):
+        for _ in range(INITIAL_CLOCK_PROBES - 1):
             try:
                 reply = await self._clock.probe(self._remote)
             except UnavailableError as error:

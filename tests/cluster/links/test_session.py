@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.cluster.links import session
-from aeorsync.cluster.links.session import BURST
+from aeorsync.cluster.links.session import INITIAL_CLOCK_PROBES
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.replication.peer_state import ConnectionState
@@ -71,9 +71,9 @@ async def test_broken_connection_restarts_with_a_honeymoon(
             await peer.hang_up()
         else:
             peer.tell()
-        await until(lambda: peer.count("/sync/clock") >= BURST)
+        await until(lambda: peer.count("/sync/clock") >= INITIAL_CLOCK_PROBES)
         paths = [request.path for request in peer.requests]
-        assert paths[paths.index("/sync/clock") :][:BURST] == ["/sync/clock"] * BURST
+        assert paths[paths.index("/sync/clock") :][:INITIAL_CLOCK_PROBES] == ["/sync/clock"] * INITIAL_CLOCK_PROBES
         peer.status.clear()
         put(peer.repository, "/a", b"one")
         link.wake()
@@ -89,7 +89,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
         await until(lambda: peer.count("/sync/events") > 3)
         put(peer.repository, "/a", b"one")  # no event announces this write
         await until(lambda: files(ours) == {"/a": b"one"})
-        assert peer.count("/sync/clock") == BURST
+        assert peer.count("/sync/clock") == INITIAL_CLOCK_PROBES
         assert status(link).total_failures == 0
 
 
