@@ -87,7 +87,7 @@ which would end the whole connection and any transfer in progress."""
 
 INITIAL_CLOCK_PROBES: Final = 5
 """Probes in a row when a connection begins."""
-MAX_MISSED: Final = 3
+MAX_MISSED_PROBES: Final = 3
 """Consecutive unanswered probes after which the clock comparison is no longer valid."""
 HEARTBEATS_PER_PROBE: Final = 4
 """Heartbeats between probes while the peer's clock behaves as expected."""
@@ -270,7 +270,7 @@ class NodeSession:
                 # Whether the peer is gone is decided by the event stream, when it falls silent.
                 self._link.step(ConnectionEvent.PROBE_FAILED)
                 missed += 1
-                if missed < MAX_MISSED:
+                if missed < MAX_MISSED_PROBES:
                     continue
                 reason: str | None = f"{missed} clock probes in a row failed: {error.message}"
             else:
