@@ -92,7 +92,7 @@ MAX_MISSED_PROBES: Final = 3
 HEARTBEATS_PER_PROBE: Final = 4
 """Heartbeats between probes while the peer's clock behaves as expected."""
 _TOLERANCE_MS: Final = 1_000
-_SAMPLES: Final = 8
+_CLOCK_SAMPLES: Final = 8
 _MAX_READING: Final = (1 << 63) - 1
 
 NOTES_PAUSE_S: Final = 1.0
@@ -405,7 +405,7 @@ class ClockOffError(AeorError):
 
 
 class PeerClock:
-    """The last `_SAMPLES` comparisons with one peer's clock. Belongs to the event loop.
+    """The last `_CLOCK_SAMPLES` comparisons with one peer's clock. Belongs to the event loop.
 
     A connection starts with several probes, followed by one per heartbeat. Most of these are
     skipped if the peer's heartbeats carry the expected time and the peer pulls from this node. A
@@ -415,7 +415,7 @@ class PeerClock:
     def __init__(self, wall: WallClock) -> None:
         """Begin without comparisons; ``wall`` is this node's clock."""
         self._wall = wall
-        self._samples: deque[ClockSample] = deque(maxlen=_SAMPLES)
+        self._samples: deque[ClockSample] = deque(maxlen=_CLOCK_SAMPLES)
         self._beats = HEARTBEATS_PER_PROBE
 
     @property
