@@ -93,7 +93,7 @@ HEARTBEATS_PER_PROBE: Final = 4
 """Heartbeats between probes while the peer's clock behaves as expected."""
 _TOLERANCE_MS: Final = 1_000
 _CLOCK_SAMPLES: Final = 8
-_MAX_READING: Final = (1 << 63) - 1
+_MAX_CLOCK_READING: Final = (1 << 63) - 1
 
 NOTES_PAUSE_S: Final = 1.0
 
@@ -435,7 +435,7 @@ class PeerClock:
         self._beats = HEARTBEATS_PER_PROBE  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
         reply = await remote.probe_clock(int(sent))
-        if not all(0 < reading <= _MAX_READING for reading in (reply.t1, reply.t2)):
+        if not all(0 < reading <= _MAX_CLOCK_READING for reading in (reply.t1, reply.t2)):
             raise BadRequestError(f"{remote.address} responded with an impossible time")
         # The round trip is measured by the monotonic clock, since the wall clock may be set.
         returned = sent + (self._wall.monotonic() - began) * 1e3
