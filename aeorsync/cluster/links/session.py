@@ -95,7 +95,7 @@ _TOLERANCE_MS: Final = 1_000
 _CLOCK_SAMPLES: Final = 8
 _MAX_CLOCK_READING: Final = (1 << 63) - 1
 
-NOTES_PAUSE_S: Final = 1.0
+REPORT_DELAY_S: Final = 1.0
 
 OTHERS_S: Final = 60.0
 """Time that other nodes get to rewrite their own versions. Afterwards this node rewrites those
@@ -450,7 +450,7 @@ class CycleReporter:
     Both nodes record the cycles that changed something in their history. This node's position
     acknowledges all earlier writes on the peer (`cluster.acknowledgements`).
 
-    Reports are sent up to `NOTES_PAUSE_S` after a cycle ends, so that a burst shares one request.
+    Reports are sent up to `REPORT_DELAY_S` after a cycle ends, so that a burst shares one request.
     They are sent immediately if a client of the peer is waiting. Older peers do not support them.
     """
 
@@ -489,7 +489,7 @@ class CycleReporter:
         while True:
             await self._has_some.wait()
             with suppress(TimeoutError):
-                async with asyncio.timeout(NOTES_PAUSE_S):
+                async with asyncio.timeout(REPORT_DELAY_S):
                     await self._is_urgent.wait()
             acknowledgement, body = self._pending_ack, CyclesTold(list(self._waiting), self._pending_ack)
             self._waiting.clear()

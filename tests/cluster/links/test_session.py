@@ -248,7 +248,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
 async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0.5)
+    monkeypatch.setattr(session, "REPORT_DELAY_S", 0.5)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
     async with linked(ours, peer) as link:
         await settled(link, peer)
@@ -267,7 +267,7 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
 async def test_peer_without_cycle_reports_is_sent_only_one(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0)
+    monkeypatch.setattr(session, "REPORT_DELAY_S", 0)
     async with linked(ours, peer) as link:
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
