@@ -97,7 +97,7 @@ _MAX_CLOCK_READING: Final = (1 << 63) - 1
 
 REPORT_DELAY_S: Final = 1.0
 
-OTHERS_S: Final = 60.0
+FOREIGN_REWRITE_DELAY_S: Final = 60.0
 """Time that other nodes get to rewrite their own versions. Afterwards this node rewrites those
 that are left, since their writers may have left the cluster."""
 
@@ -523,7 +523,7 @@ async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bo
     """
     if is_forced or not await blocking.run(may_have_future_versions, repository, wall):
         return
-    for node, pause_s in ((repository.head.node, 0.0), (None, OTHERS_S)):
+    for node, pause_s in ((repository.head.node, 0.0), (None, FOREIGN_REWRITE_DELAY_S)):
         await asyncio.sleep(pause_s)
         try:
             count = await blocking.run(rewrite_future_versions, repository, wall, node)
