@@ -15,7 +15,7 @@ While a link is active, its `NodeSession` runs these tasks concurrently:
     greet        notifies the peer that this node is online, so that it ends its backoff
     push         sends the changes that the peer does not pull (`cluster.links.loops`)
     repair       compares the trees when they differ unexpectedly (also in `loops`)
-    rewrite      gives new timestamps to versions from the future, once (`rewrite_once`)
+    rewrite      gives new timestamps to versions from the future, once (`rewrite_future_versions_once`)
     report       sends cycle results and acknowledgements to the peer (`CycleReporter`)
     calibrate    sends clock probes on heartbeats; if the clocks disagree, all tasks end
 """
@@ -208,7 +208,7 @@ class NodeSession:
                 link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
                 self._reporter.run(self._remote),
-                rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
+                rewrite_future_versions_once(context.repository, context.wall, is_forced=link.is_forced),
             )
         finally:
             link.presence.record_disconnect()
@@ -514,7 +514,7 @@ class CycleReporter:
                 self._sent_ack = acknowledgement or self._sent_ack
 
 
-async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
+async def rewrite_future_versions_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
     """Rewrite versions from the future, once a peer's clock agrees with this node's.
 
     `storage.maintenance.future_versions` selects and rewrites these versions.
