@@ -34,7 +34,7 @@ from aeorsync.core.replication.peer_state import (
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
-OFFER_MS: Final = 90_000
+RECENT_PUSH_MS: Final = 90_000
 """Time after its last push during which a peer counts as up to date: three of its intervals."""
 
 ANSWER_S: Final = 5.0
@@ -211,7 +211,7 @@ class LinkStatus:
         if self.offered_at is None or behind_since is None or self.state is ConnectionState.ACTIVE:
             return behind_since
         # A push from before the connection was lost does not show that the peer still pushes.
-        is_fresh = self._since <= self.offered_at > self._wall.now_ms() - OFFER_MS
+        is_fresh = self._since <= self.offered_at > self._wall.now_ms() - RECENT_PUSH_MS
         return None if is_fresh else max(behind_since, self.offered_at)
 
 

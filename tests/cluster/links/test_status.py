@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster.links.registry import PresenceWatch
-from aeorsync.cluster.links.status import OFFER_MS, LinkStatus, PeerPresence
+from aeorsync.cluster.links.status import RECENT_PUSH_MS, LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ConnectionEvent
@@ -38,7 +38,7 @@ def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     status.record_received_push()
     taken_at = wall.now
     status.record_failure("cannot reach it")
-    wall.now += OFFER_MS - 100
+    wall.now += RECENT_PUSH_MS - 100
     assert status.to_peer_state(RECORD).behind_since is None
     assert status.to_peer_state(RECORD).last_offer_at == taken_at
     wall.now += 200
