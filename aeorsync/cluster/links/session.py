@@ -30,7 +30,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.link import PeerConnection
-from aeorsync.cluster.links.status import ANSWER_S
+from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import Session, VersionlessPeers
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
@@ -250,7 +250,7 @@ class NodeSession:
         if not (is_id(reply.node_id) and is_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
         await self._link.record_node_id(reply.node_id)
-        self._link.presence.record_heartbeat(ANSWER_S)
+        self._link.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
         self._database = reply.database
         self._link.step(ConnectionEvent.CONNECTED, "comparing clocks")
 

@@ -6,7 +6,7 @@ These events count as heartbeats of a peer:
     -----                           ---------------------
     bytes on its event stream       at the stream's announced interval (`wire.headers.HEARTBEAT_HEADER`),
                                     or else with the next heartbeat event
-    a response, before the stream   after `ANSWER_S`
+    a response, before the stream   after `HEARTBEAT_AFTER_RESPONSE_S`
     a versionless peer's response   after `SILENT_PULLS` sync intervals: it is polled once per
                                     interval, and sends nothing by itself
     a request from an unreachable   after `CALL_S`: it compares clocks at every heartbeat event of
@@ -37,7 +37,7 @@ from aeorsync.runtime.log import get_logger
 RECENT_PUSH_MS: Final = 90_000
 """Time after its last push during which a peer counts as up to date: three of its intervals."""
 
-ANSWER_S: Final = 5.0
+HEARTBEAT_AFTER_RESPONSE_S: Final = 5.0
 CALL_S: Final = 15.0
 SILENT_PULLS: Final = 3
 
