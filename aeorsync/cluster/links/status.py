@@ -9,7 +9,7 @@ These events count as heartbeats of a peer:
     a response, before the stream   after `HEARTBEAT_AFTER_RESPONSE_S`
     a versionless peer's response   after `SILENT_PULLS` sync intervals: it is polled once per
                                     interval, and sends nothing by itself
-    a request from an unreachable   after `CALL_S`: it compares clocks at every heartbeat event of
+    a request from an unreachable   after `HEARTBEAT_AFTER_REQUEST_S`: it compares clocks at every heartbeat event of
     peer                            this node
 """
 
@@ -38,7 +38,7 @@ RECENT_PUSH_MS: Final = 90_000
 """Time after its last push during which a peer counts as up to date: three of its intervals."""
 
 HEARTBEAT_AFTER_RESPONSE_S: Final = 5.0
-CALL_S: Final = 15.0
+HEARTBEAT_AFTER_REQUEST_S: Final = 15.0
 SILENT_PULLS: Final = 3
 
 _log = get_logger(__name__)
@@ -265,7 +265,7 @@ class PeerPresence:
         if missed_s:
             self._detector.discount_pause(missed_s, now)
         if self._called_at is not None and not is_connected:
-            self._detector.record_heartbeat(self._called_at, CALL_S)
+            self._detector.record_heartbeat(self._called_at, HEARTBEAT_AFTER_REQUEST_S)
         self._detector.evaluate(now)
         self._notify_if_changed()
 
