@@ -59,7 +59,7 @@ from aeorsync.cluster.feed import (
 )
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
-from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, SILENT_PULLS
+from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
@@ -104,7 +104,7 @@ class AeordbSession:
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock
-        link.presence.record_heartbeat(max(HEARTBEAT_AFTER_RESPONSE_S, SILENT_PULLS * link.context.sync_interval_s))
+        link.presence.record_heartbeat(max(HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS * link.context.sync_interval_s))
         return reason
 
     async def exchange_files(self) -> None:

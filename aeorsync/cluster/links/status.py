@@ -7,7 +7,7 @@ These events count as heartbeats of a peer:
     bytes on its event stream       at the stream's announced interval (`wire.headers.HEARTBEAT_HEADER`),
                                     or else with the next heartbeat event
     a response, before the stream   after `HEARTBEAT_AFTER_RESPONSE_S`
-    a versionless peer's response   after `SILENT_PULLS` sync intervals: it is polled once per
+    a versionless peer's response   after `VERSIONLESS_HEARTBEAT_INTERVALS` sync intervals: it is polled once per
                                     interval, and sends nothing by itself
     a request from an unreachable   after `HEARTBEAT_AFTER_REQUEST_S`: it compares clocks at every heartbeat event of
     peer                            this node
@@ -39,7 +39,7 @@ RECENT_PUSH_MS: Final = 90_000
 
 HEARTBEAT_AFTER_RESPONSE_S: Final = 5.0
 HEARTBEAT_AFTER_REQUEST_S: Final = 15.0
-SILENT_PULLS: Final = 3
+VERSIONLESS_HEARTBEAT_INTERVALS: Final = 3
 
 _log = get_logger(__name__)
 
