@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
-from aeorsync.cluster.links.status import LinkStatus, PeerPresence
+from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
@@ -64,7 +64,7 @@ class PeerConnection:
     ) -> None:
         """``claim`` raises ConflictError if the responding node is not valid for this link."""
         self.record = record
-        self.status = LinkStatus(context.wall, is_paused=not record.enabled)
+        self.status = PeerConnectionStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
         self.pusher = PushLoop(context)
         self.repairs = RepairLoop(self.status.record_failure, auto_sync=context.defaults.auto_sync)
@@ -200,7 +200,7 @@ class PeerConnection:
         self.status.record_attempt()
 
     def step(self, event: ConnectionEvent, reason: str | None = None) -> None:
-        """Apply an event to the state of the link; see `LinkStatus.step`."""
+        """Apply an event to the state of the link; see `PeerConnectionStatus.step`."""
         was = self.status.state
         self.status.step(self.record, event, reason)
         if self.status.state is not was:
@@ -371,7 +371,7 @@ class FullPullTimer:
     def __init__(
         self,
         repository: Repository,
-        status: LinkStatus,
+        status: PeerConnectionStatus,
         interval_s: Callable[[], float],
         *,
         watches_space: bool = True,

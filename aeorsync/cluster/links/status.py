@@ -44,7 +44,7 @@ VERSIONLESS_HEARTBEAT_INTERVALS: Final = 3
 _log = get_logger(__name__)
 
 
-class LinkStatus:
+class PeerConnectionStatus:
     """The status of one link, in memory only. Belongs to the event loop.
 
     Times are milliseconds since the Unix epoch.

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster.links.registry import PresenceWatch
-from aeorsync.cluster.links.status import RECENT_PUSH_MS, LinkStatus, PeerPresence
+from aeorsync.cluster.links.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ConnectionEvent
@@ -22,9 +22,9 @@ from tests.tools.simulation.loop import Loop
 RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
 
 
-def active() -> LinkStatus:
+def active() -> PeerConnectionStatus:
     """Return the status of a connection whose peer pushed before it became active."""
-    status = LinkStatus(FakeClock(), is_paused=False)
+    status = PeerConnectionStatus(FakeClock(), is_paused=False)
     status.record_received_push()
     status.step(RECORD, ConnectionEvent.CONNECTED)
     status.step(RECORD, ConnectionEvent.CLOCK_SETTLED)
@@ -33,7 +33,7 @@ def active() -> LinkStatus:
 
 def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     wall = FakeClock()
-    status = LinkStatus(wall, is_paused=False)
+    status = PeerConnectionStatus(wall, is_paused=False)
     assert status.to_peer_state(RECORD).behind_since is not None
     status.record_received_push()
     taken_at = wall.now
