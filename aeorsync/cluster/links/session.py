@@ -31,7 +31,7 @@ import msgspec
 
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
-from aeorsync.cluster.links.versionless import Session, VersionlessPeers
+from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
@@ -136,7 +136,7 @@ async def _connect(link: PeerConnection, versionless: VersionlessPeers) -> None:
     remote = link.context.dial(link.record.address)
     remote.throttle = link.throttle
     link.remote = remote
-    session: Session = NodeSession(link, remote)
+    session: PeerSession = NodeSession(link, remote)
     try:
         while True:
             try:

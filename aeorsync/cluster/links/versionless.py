@@ -16,7 +16,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply
 
 
-class Session(Protocol):
+class PeerSession(Protocol):
     """A connection to one node, in the protocol of that node."""
 
     async def check_sync_blocker(self) -> str | None:
@@ -39,7 +39,7 @@ class StatesRequest:
 class VersionlessPeers(Protocol):
     """Exchanges files with versionless peers. Belongs to one event loop."""
 
-    async def connect(self, link: PeerConnection, remote: PeerClient) -> Session:
+    async def connect(self, link: PeerConnection, remote: PeerClient) -> PeerSession:
         """Identify the node at the address of a link, and start a session.
 
         Sets `PeerConnection.versionless` until the connection ends. Raises AeorError if no compatible node
