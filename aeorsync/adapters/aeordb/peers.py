@@ -60,7 +60,7 @@ from aeorsync.cluster.feed import (
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
-from aeorsync.cluster.links.versionless import StatesRequest
+from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.cluster.pull.cycle import Report
@@ -182,8 +182,8 @@ class AeordbPeers:
         await blocking.run(self._book.forget, link)
 
     async def tell(
-        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: StatesRequest
-    ) -> DiffReply | StatesRequest:
+        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: VersionlessPullRequest
+    ) -> DiffReply | VersionlessPullRequest:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         refuse_shared(self._repository.store)
         since = request.since
@@ -320,7 +320,7 @@ class AeordbPullers:
     book: AeordbPeerBook
     links_book: LinkStore
 
-    async def find(self, request: StatesRequest) -> AeordbPuller:
+    async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
         links, since = list(self.links.values()), request.since
         token = None if since is None else parse_token(since)

@@ -48,7 +48,7 @@ from aeorsync.cluster.feed import (
     read_page,
 )
 from aeorsync.cluster.inline import inline_frames
-from aeorsync.cluster.links.versionless import StatesRequest
+from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.core import etags
 from aeorsync.core.globs import Filter, check_match_cost, validate_peer_globs
 from aeorsync.core.hashing import HASH_SIZE
@@ -151,7 +151,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         # namespace, which they would treat as their own.
         host = call.request.client.host if call.request.client is not None else ""
         public = msgspec.structs.replace(reader_filter, shows_system=False)
-        states = StatesRequest(since, request.current_root_hash, host, public)
+        states = VersionlessPullRequest(since, request.current_root_hash, host, public)
         member = call.node.member
         told = await member.versionless.tell(member.links.all, member.rights, states)
         if isinstance(told, DiffReply):

@@ -27,7 +27,7 @@ class PeerSession(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class StatesRequest:
+class VersionlessPullRequest:
     """A versionless peer's request for this node's changes."""
 
     since: str | None  # the hex token sent as the root in the last response; None at first
@@ -47,8 +47,8 @@ class VersionlessPeers(Protocol):
         """
 
     async def tell(
-        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: StatesRequest
-    ) -> DiffReply | StatesRequest:
+        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: VersionlessPullRequest
+    ) -> DiffReply | VersionlessPullRequest:
         """Return the response to a request.
 
         If there is no link to the peer, return the request instead, restricted to the paths that
