@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.members.absence import APART
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.cluster.members.join import (
     Dial,
     JoiningNode,
@@ -300,7 +300,7 @@ def _load_keys(
         if not granted.is_foreign and _has_files_from_other_cluster(
             folder, repository, cluster_key
         ):
-            APART.write(repository, value=True)
+            FROM_OTHER_CLUSTER.write(repository, value=True)
         approve_key(repository, cluster_key)
         folder.save_signing_key(cluster_key)
     if keys is not None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.cluster import overview
-from aeorsync.cluster.members.absence import APART
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from tests.nodes.conftest import SOON, Run, absence, told
@@ -205,7 +205,7 @@ def test_node_whose_cluster_is_lost_after_a_merge_continues_alone_as_recommended
     b.stop()
     # As after a merge whose cluster was lost before the two sides compared their deletions.
     with closing(open_repository(DataFolder(b.data), b.node_id)) as repository:
-        APART.write(repository, value=True)
+        FROM_OTHER_CLUSTER.write(repository, value=True)
     b.flags, old_id = SOON, b.node_id
     b.start()
     refused = run("peers", "decide", "keep", "--url", b.url, code=Exit.FAILED)

@@ -80,7 +80,7 @@ RELIABLE_PEER_WAIT_S: Final = 60.0
 """Seconds to wait for a peer whose response is reliable."""
 MAX_EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
-APART: Final = Note("life", "apart", FLAG)
+FROM_OTHER_CLUSTER: Final = Note("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
 NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
@@ -156,7 +156,7 @@ class Absence:
 
     async def begin(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
-        self._is_from_other_cluster = bool(await blocking.run(APART.read, self._repository))
+        self._is_from_other_cluster = bool(await blocking.run(FROM_OTHER_CLUSTER.read, self._repository))
         if self._retention_s is not None or self._is_from_other_cluster:
             self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._record_start_without_contact)
@@ -389,7 +389,7 @@ class Absence:
 
 def end_absence(repository: Repository) -> None:
     """Remove the stored findings and the pending check; durable on return. Blocking."""
-    for note in (APART, _FOUND, _DELETIONS):
+    for note in (FROM_OTHER_CLUSTER, _FOUND, _DELETIONS):
         note.remove(repository)
 
 

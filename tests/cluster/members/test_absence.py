@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -175,7 +175,7 @@ async def test_deleting_is_refused_until_a_peer_has_responded(node: Returning) -
 
 
 async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Returning) -> None:
-    APART.write(node.repository, value=True)
+    FROM_OTHER_CLUSTER.write(node.repository, value=True)
     away = await node.start(after_days=0)
     with pytest.raises(ConflictError, match="aeorsync leave"):
         await away.apply_user_decision(deletes=False)

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.members.absence import APART, Absence
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, Absence
 from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans, make_standalone
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
@@ -31,7 +31,7 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
     with closing(open_repository(folder, 7)) as repository:
         put(repository, "/a", b"one")
         JOINING.write(repository, b"1")
-        APART.write(repository, value=True)
+        FROM_OTHER_CLUSTER.write(repository, value=True)
         joined = Absence(repository, FakeClock(), None)
         await joined.begin()
         assert joined.pending_check() is not None, "it waits for the cluster that it joins"
