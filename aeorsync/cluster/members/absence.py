@@ -84,7 +84,7 @@ FROM_OTHER_CLUSTER: Final = Note("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
 NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
-_FOUND: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
+_MISSED_DELETIONS: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
 _LAST: Final = Note("life", "last", msgpack_encoding(int))
 _DELETIONS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
@@ -160,7 +160,7 @@ class Absence:
         if self._retention_s is not None or self._is_from_other_cluster:
             self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._record_start_without_contact)
-            self._missed_deletions = await blocking.run(_FOUND.read, self._repository)
+            self._missed_deletions = await blocking.run(_MISSED_DELETIONS.read, self._repository)
             self.may_sync = self._missed_deletions is None and not self._is_from_other_cluster
             await self.recheck_clock()
 
@@ -368,7 +368,7 @@ class Absence:
         self._delete_entries(system)
         if files:
             _DELETIONS.write(self._repository, found.deletions)
-            _FOUND.write(self._repository, files)
+            _MISSED_DELETIONS.write(self._repository, files)
 
     def _delete_entries(self, entries: Entries, author: int = NO_AUTHOR) -> int:
         """Delete the entries that have not changed since they were found; return how many."""
@@ -389,7 +389,7 @@ class Absence:
 
 def end_absence(repository: Repository) -> None:
     """Remove the stored findings and the pending check; durable on return. Blocking."""
-    for note in (FROM_OTHER_CLUSTER, _FOUND, _DELETIONS):
+    for note in (FROM_OTHER_CLUSTER, _MISSED_DELETIONS, _DELETIONS):
         note.remove(repository)
 
 
