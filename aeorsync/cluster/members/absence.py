@@ -85,7 +85,7 @@ FROM_OTHER_CLUSTER: Final = Note("life", "apart", FLAG)
 NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
 _MISSED_DELETIONS: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
-_LAST: Final = Note("life", "last", msgpack_encoding(int))
+_LAST_RUNNING_AT: Final = Note("life", "last", msgpack_encoding(int))
 _DELETIONS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
 
@@ -311,7 +311,7 @@ class Absence:
         """Store that this node is running now."""
         self._since, self._since_s = self._wall.now_ms(), self._wall.monotonic()
         with suppress(AeorError):  # the disk is full; `run` retries later
-            await blocking.run(_LAST.write, self._repository, self._since)
+            await blocking.run(_LAST_RUNNING_AT.write, self._repository, self._since)
 
     async def record_peer_contact(self) -> None:
         """Record that this node has contacted a peer, and so receives its deletions."""
@@ -337,7 +337,7 @@ class Absence:
 
     def _read_last_running_time(self) -> int:
         """Return when this node last ran; 0 for never."""
-        last = _LAST.read(self._repository)
+        last = _LAST_RUNNING_AT.read(self._repository)
         if last is None:  # it last ran with a release that did not store this
             return wall_ms(self._repository.head.stamp)
         return last
