@@ -86,7 +86,7 @@ NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
 _MISSED_DELETIONS: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
 _LAST_RUNNING_AT: Final = Note("life", "last", msgpack_encoding(int))
-_DELETIONS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
+_DELETION_VECTORS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
 
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
@@ -367,7 +367,7 @@ class Absence:
             ).result()
         self._delete_entries(system)
         if files:
-            _DELETIONS.write(self._repository, found.deletions)
+            _DELETION_VECTORS.write(self._repository, found.deletions)
             _MISSED_DELETIONS.write(self._repository, files)
 
     def _delete_entries(self, entries: Entries, author: int = NO_AUTHOR) -> int:
@@ -381,7 +381,7 @@ class Absence:
 
     def _revive_entries(self, entries: Entries) -> None:
         """Rewrite entries so that they supersede the deletions found on a peer."""
-        seen = _DELETIONS.read(self._repository) or {}
+        seen = _DELETION_VECTORS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
         for at in range(0, len(items), _BATCH):
             self._repository.commit(partial(_keep, items[at : at + _BATCH])).result()
@@ -389,7 +389,7 @@ class Absence:
 
 def end_absence(repository: Repository) -> None:
     """Remove the stored findings and the pending check; durable on return. Blocking."""
-    for note in (FROM_OTHER_CLUSTER, _MISSED_DELETIONS, _DELETIONS):
+    for note in (FROM_OTHER_CLUSTER, _MISSED_DELETIONS, _DELETION_VECTORS):
         note.remove(repository)
 
 
