@@ -89,7 +89,7 @@ _LAST_RUNNING_AT: Final = Note("life", "last", msgpack_encoding(int))
 _DELETION_VECTORS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
 
-Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
+DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
 _FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`decide_outcome`, with its ``apart`` argument already bound."""
@@ -125,7 +125,7 @@ class MissedDeletions:
     """The result of comparing this node with a peer."""
 
     # Entries that are live here, and that the peer deleted.
-    entries: Entries = field(default_factory=dict)
+    entries: DotsByKey = field(default_factory=dict)
     # The version vector of each deletion for which the peer still has a tombstone.
     deletions: dict[bytes, Vector] = field(default_factory=dict)
     # Local tombstones to discard, because the peer was in another cluster and has the files.
@@ -147,7 +147,7 @@ class Absence:
         self._since_s = wall.monotonic()
         self._others: frozenset[int] = frozenset()
         self._unreliable_peers: set[int] = set()
-        self._missed_deletions: Entries | None = None
+        self._missed_deletions: DotsByKey | None = None
         self._is_from_other_cluster = False
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
@@ -359,7 +359,7 @@ class Absence:
         others = (member.node_id for member in members if not member.is_removed)
         return frozenset(others) - {self._repository.head.node}
 
-    def _apply_findings(self, found: MissedDeletions, system: Entries, files: Entries) -> None:
+    def _apply_findings(self, found: MissedDeletions, system: DotsByKey, files: DotsByKey) -> None:
         """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
         for at in range(0, len(found.obsolete_tombstones), _BATCH):
             self._repository.remove_tombstones(
@@ -370,7 +370,7 @@ class Absence:
             _DELETION_VECTORS.write(self._repository, found.deletions)
             _MISSED_DELETIONS.write(self._repository, files)
 
-    def _delete_entries(self, entries: Entries, author: int = NO_AUTHOR) -> int:
+    def _delete_entries(self, entries: DotsByKey, author: int = NO_AUTHOR) -> int:
         """Delete the entries that have not changed since they were found; return how many."""
         items = list(entries.items())
         count = 0
@@ -379,7 +379,7 @@ class Absence:
             count += self._repository.commit(operation, Intent(author)).result()
         return count
 
-    def _revive_entries(self, entries: Entries) -> None:
+    def _revive_entries(self, entries: DotsByKey) -> None:
         """Rewrite entries so that they supersede the deletions found on a peer."""
         seen = _DELETION_VECTORS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
