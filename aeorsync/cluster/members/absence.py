@@ -91,7 +91,7 @@ _BATCH: Final = 1000
 
 DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
-_FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
+_OutcomeFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`decide_outcome`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
@@ -519,7 +519,7 @@ def _add(  # arguments are bound with `partial`
     found: MissedDeletions,
     known: Knowledge,
     ours: Knowledge,
-    decide: _FateFunction,
+    decide: _OutcomeFunction,
     view: View,
     differences: Iterable[Difference],
 ) -> None:
@@ -544,7 +544,7 @@ def _add(  # arguments are bound with `partial`
 def _add_deleted(
     found: MissedDeletions,
     known: Knowledge,
-    decide: _FateFunction,
+    decide: _OutcomeFunction,
     view: View,
     differences: Iterable[Difference],
 ) -> None:
