@@ -93,7 +93,7 @@ DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
 _OutcomeFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`decide_outcome`, with its ``apart`` argument already bound."""
-_NODES: Final = 128
+_NODES_PER_REQUEST: Final = 128
 _PASSES: Final = 10
 _RETRY_PAUSE_S: Final = 0.05
 _ALONE: Final = (
@@ -593,7 +593,7 @@ async def _diff_tree_with_peer(
 
 
 async def _nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:
-    while names := descent.needed_node_ids(_NODES):
+    while names := descent.needed_node_ids(_NODES_PER_REQUEST):
         response = await remote.fetch_tree_nodes(names)
         if response.missing:
             raise _TreeChangedError
