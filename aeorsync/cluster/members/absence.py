@@ -94,7 +94,7 @@ DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]
 _OutcomeFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`decide_outcome`, with its ``apart`` argument already bound."""
 _NODES_PER_REQUEST: Final = 128
-_PASSES: Final = 10
+_MAX_COMPARISON_ATTEMPTS: Final = 10
 _RETRY_PAUSE_S: Final = 0.05
 _ALONE: Final = (
     "if no node will ever respond, stop this node and make it standalone: aeorsync leave -D DATA"
@@ -462,7 +462,7 @@ async def find_deleted(
     Each request is marked as a *look*, which a peer answers even while it exchanges nothing
     itself. ``apart`` says that the two were in different clusters until now.
     """
-    for attempt in range(_PASSES):
+    for attempt in range(_MAX_COMPARISON_ATTEMPTS):
         await asyncio.sleep(attempt * _RETRY_PAUSE_S)
         try:
             return await _compare_once(repository, remote, apart=apart)
