@@ -96,7 +96,7 @@ _OutcomeFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOut
 _NODES_PER_REQUEST: Final = 128
 _MAX_COMPARISON_ATTEMPTS: Final = 10
 _RETRY_PAUSE_S: Final = 0.05
-_ALONE: Final = (
+_STANDALONE_HINT: Final = (
     "if no node will ever respond, stop this node and make it standalone: aeorsync leave -D DATA"
 )
 
@@ -261,7 +261,7 @@ class Absence:
             )
         if self._is_from_other_cluster and self._missed_deletions is None:
             # Without the comparison, the deletions of each side would remove files of the other.
-            raise ConflictError(f"no node of the cluster has responded yet; {_ALONE}")
+            raise ConflictError(f"no node of the cluster has responded yet; {_STANDALONE_HINT}")
         if self._missed_deletions is not None:
             await self.record_peer_contact()
         found = self._missed_deletions or {}
@@ -426,7 +426,7 @@ def _describe_pending(pending_state: Return) -> str:
         away = "this node was in a cluster of its own, which may have deleted other files"
     if pending_state.files is None:
         hint = (
-            _ALONE
+            _STANDALONE_HINT
             if pending_state.apart
             else "if no other node is left: aeorsync peers decide keep"
         )
