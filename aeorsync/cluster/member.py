@@ -39,7 +39,7 @@ from aeorsync.cluster.links.registry import (
     set_remote_direction,
 )
 from aeorsync.cluster.links.versionless import VersionlessPeers
-from aeorsync.cluster.members.absence import Absence
+from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
@@ -121,7 +121,7 @@ class Member:
         self.roles = repository.placement.roles
         self.roles.apply_settings(role)
         self.rights = WriteRights(self.node_id, lambda: repository.policies.table, self.roles.all)
-        self.absence = Absence(repository, wall, grave_retention_s)
+        self.absence = MissedDeletionGuard(repository, wall, grave_retention_s)
         self.rejection = RejectionState(repository)
         self._own_url = own_url
         stats = stats or SyncStats(wall=wall)

@@ -40,7 +40,7 @@ from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.members.absence import Absence
+from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
@@ -142,7 +142,7 @@ class NoMember:
     policies: Policies
     roster: Roster
     guarantees: ConsistencyGuarantees
-    absence = Absence(cast("Repository", None), FakeClock(), None)
+    absence = MissedDeletionGuard(cast("Repository", None), FakeClock(), None)
     shut_out = SimpleNamespace(reason=None)
 
     async def write_refusal(self) -> str | None:

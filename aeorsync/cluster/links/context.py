@@ -7,7 +7,7 @@ updated in place, so every holder of the context sees the new value.
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from aeorsync.cluster.members.absence import Absence
+from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
 from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
@@ -35,7 +35,7 @@ class PeerConnectionContext:
     # Publishes local commits; None to push at intervals only.
     commits: Bus[Committed] | None = None
     roster: Roster | None = None  # None to record no members
-    absence: Absence | None = None  # None to skip the check
+    absence: MissedDeletionGuard | None = None  # None to skip the check
     rejection: RejectionState | None = None
     # Seconds after which a peer is asked again for its knowledge vector.
     knowledge_interval_s: float = 3600.0

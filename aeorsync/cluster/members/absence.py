@@ -135,7 +135,7 @@ class MissedDeletions:
     is_reliable: bool = True
 
 
-class Absence:
+class MissedDeletionGuard:
     """Checks whether this node was offline for a long time. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, wall: WallClock, retention_s: float | None) -> None:

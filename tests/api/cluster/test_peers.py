@@ -9,7 +9,7 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.absence import Absence
+from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import (
     Direction,
@@ -50,7 +50,7 @@ class FakeMember:
     node_id: int = 7
     links: dict[int, PeerState] = field(default_factory=dict)
     asked: list[Any] = field(default_factory=list)
-    absence: Absence = NoMember.absence
+    absence: MissedDeletionGuard = NoMember.absence
     shut_out = NoMember.shut_out
     addresses: list[str | None] = field(default_factory=list)
 

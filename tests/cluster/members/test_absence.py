@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, RELIABLE_PEER_WAIT_S, MissedDeletionGuard, MissedDeletions
 from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -35,9 +35,9 @@ class Returning:
         LinkStore(self.repository).save(LinkRecord(id=8, address="http://8"))
         put(self.repository, "/x", b"x")
 
-    async def start(self, after_days: int = 40) -> Absence:
+    async def start(self, after_days: int = 40) -> MissedDeletionGuard:
         self.clock.now += after_days * DAY_S * 1000
-        self.absence = Absence(self.repository, self.clock, 30 * DAY_S)
+        self.absence = MissedDeletionGuard(self.repository, self.clock, 30 * DAY_S)
         await self.absence.begin()
         return self.absence
 
@@ -182,7 +182,7 @@ async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Retur
     assert not away.may_sync
 
 
-async def ran_alone(node: Returning) -> Absence:
+async def ran_alone(node: Returning) -> MissedDeletionGuard:
     """Start a 20-day-old copy and run it for 20 more days without reaching a peer."""
     await (await node.start(after_days=20))._record_running()
     away = await node.start(after_days=20)

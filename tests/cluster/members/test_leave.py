@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, Absence
+from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, MissedDeletionGuard
 from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans, make_standalone
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
@@ -32,11 +32,11 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         put(repository, "/a", b"one")
         JOINING.write(repository, b"1")
         FROM_OTHER_CLUSTER.write(repository, value=True)
-        joined = Absence(repository, FakeClock(), None)
+        joined = MissedDeletionGuard(repository, FakeClock(), None)
         await joined.begin()
         assert joined.pending_check() is not None, "it waits for the cluster that it joins"
         make_standalone(folder, repository)
-        alone = Absence(repository, FakeClock(), None)
+        alone = MissedDeletionGuard(repository, FakeClock(), None)
         await alone.begin()
         await alone.require_may_sync()
         assert (alone.pending_check(), JOINING.read(repository)) == (None, None)
