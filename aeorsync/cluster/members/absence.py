@@ -384,7 +384,7 @@ class MissedDeletionGuard:
         seen = _DELETION_VECTORS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
         for at in range(0, len(items), _BATCH):
-            self._repository.commit(partial(_keep, items[at : at + _BATCH])).result()
+            self._repository.commit(partial(_supersede_deletions, items[at : at + _BATCH])).result()
 
 
 def end_absence(repository: Repository) -> None:
@@ -393,7 +393,7 @@ def end_absence(repository: Repository) -> None:
         note.remove(repository)
 
 
-def _keep(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
+def _supersede_deletions(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
     for key, deletion in items:
         entry = draft.entry(key)
         if entry is None:
