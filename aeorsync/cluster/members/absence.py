@@ -239,7 +239,7 @@ class MissedDeletionGuard:
             remote = dial()
             remote.connection.look_only()
             try:
-                found = await find_deleted(self._repository, remote, apart=self._is_from_other_cluster)
+                found = await find_missed_deletions(self._repository, remote, apart=self._is_from_other_cluster)
             finally:
                 await remote.close()
             await self._handle_peer_findings(node_id, found)
@@ -447,7 +447,7 @@ class _TreeChangedError(Exception):
     """The peer's trees changed during the comparison, which must restart."""
 
 
-async def find_deleted(
+async def find_missed_deletions(
     repository: Repository, remote: PeerClient, *, apart: bool = False
 ) -> MissedDeletions:
     """Compare this node with a peer.

@@ -62,7 +62,7 @@ class Returning:
 def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
     made = Returning()
     monkeypatch.setattr(
-        absence, "find_deleted", AsyncMock(side_effect=lambda *_, **__: made.answers.pop(0))
+        absence, "find_missed_deletions", AsyncMock(side_effect=lambda *_, **__: made.answers.pop(0))
     )
     with closing(made.repository):
         yield made
