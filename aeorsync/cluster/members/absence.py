@@ -492,7 +492,7 @@ async def _compare_once(
     found = MissedDeletions(is_reliable=is_sure)
     decide = partial(decide_outcome, apart=apart)
     await _diff_tree_with_peer(
-        repository, remote, lives, partial(_add, found, known, ours, decide), which=0
+        repository, remote, lives, partial(_collect_one_sided_entries, found, known, ours, decide), which=0
     )
     if found.entries or apart:
         take = partial(_add_deleted, found, known, decide)
@@ -515,7 +515,7 @@ def _roots(header: NodesHeader) -> tuple[bytes, bytes]:
     return parse_hash(header.root_hash), parse_hash(header.graves_hash)
 
 
-def _add(  # arguments are bound with `partial`
+def _collect_one_sided_entries(  # arguments are bound with `partial`
     found: MissedDeletions,
     known: Knowledge,
     ours: Knowledge,
