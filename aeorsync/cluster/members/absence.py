@@ -495,7 +495,7 @@ async def _compare_once(
         repository, remote, lives, partial(_collect_one_sided_entries, found, known, ours, decide), which=0
     )
     if found.entries or apart:
-        take = partial(_add_deleted, found, known, decide)
+        take = partial(_collect_peer_tombstones, found, known, decide)
         await _diff_tree_with_peer(repository, remote, graves, take, which=1)
     return found
 
@@ -541,7 +541,7 @@ def _collect_one_sided_entries(  # arguments are bound with `partial`
                 found.obsolete_tombstones.append((key, tombstone))
 
 
-def _add_deleted(
+def _collect_peer_tombstones(
     found: MissedDeletions,
     known: Knowledge,
     decide: _OutcomeFunction,
