@@ -588,11 +588,11 @@ async def _diff_tree_with_peer(
                 take(view, descent.compare_node(name, body, ours))
 
     await blocking.run(compare, {})
-    async for bodies in _nodes(remote, descent):
+    async for bodies in _iter_peer_tree_nodes(remote, descent):
         await blocking.run(compare, bodies)
 
 
-async def _nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:
+async def _iter_peer_tree_nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.needed_node_ids(_NODES_PER_REQUEST):
         response = await remote.fetch_tree_nodes(names)
         if response.missing:
