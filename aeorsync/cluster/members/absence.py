@@ -480,13 +480,13 @@ async def _compare_once(
 ) -> MissedDeletions:
     header = (await remote.fetch_tree_nodes([])).header
     head = repository.head
-    if (head.root, head.graves) == _roots(header):
+    if (head.root, head.graves) == _roots_from_header(header):
         return MissedDeletions(is_reliable=not header.away)
-    known = await _fetch_peer_knowledge(remote, _roots(header))
+    known = await _fetch_peer_knowledge(remote, _roots_from_header(header))
     if known is None:
         return MissedDeletions(is_reliable=False)
     header = (await remote.fetch_tree_nodes([])).header
-    lives, graves = _roots(header)
+    lives, graves = _roots_from_header(header)
     ours = repository.known_versions()
     is_sure = not header.away and (apart or is_subset(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
@@ -511,7 +511,7 @@ async def _fetch_peer_knowledge(
     return None if page.end.knowledge is None else dict(page.end.knowledge)
 
 
-def _roots(header: NodesHeader) -> tuple[bytes, bytes]:
+def _roots_from_header(header: NodesHeader) -> tuple[bytes, bytes]:
     return parse_hash(header.root_hash), parse_hash(header.graves_hash)
 
 
