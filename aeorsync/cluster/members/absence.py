@@ -531,7 +531,7 @@ def _collect_one_sided_entries(  # arguments are bound with `partial`
         if here is not None and there is None:
             entry = decode_entry(here)
             if decide(entry, None, known) is FileOutcome.USER_DECIDES:
-                found.entries[key] = _dots(entry)
+                found.entries[key] = _version_dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
             if (
@@ -557,11 +557,11 @@ def _collect_peer_tombstones(
         if entry is None or not visible_versions(entry).is_live:
             continue
         if decide(entry, deletion, known) is FileOutcome.USER_DECIDES:
-            found.entries[key] = _dots(entry)
+            found.entries[key] = _version_dots(entry)
             found.deletions[key] = deletion.context
 
 
-def _dots(entry: Entry) -> tuple[Dot, ...]:
+def _version_dots(entry: Entry) -> tuple[Dot, ...]:
     return tuple(version.dot for version in entry.versions)
 
 
