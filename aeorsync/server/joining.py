@@ -27,7 +27,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.links.registry import reverse_direction, set_remote_direction
 from aeorsync.cluster.member import NO_PEER_SETTINGS, Member
 from aeorsync.cluster.members.join import (
-    REFUSED,
+    EXIT_REFUSED,
     Dial,
     MergeError,
     as_startup_errors,
@@ -126,7 +126,7 @@ class Joiner:
                 unknown.details["fingerprint"] = error.fingerprint
                 raise unknown from error
             except StartupError as error:
-                kind = BadRequestError if error.exit_code == REFUSED else UnavailableError
+                kind = BadRequestError if error.exit_code == EXIT_REFUSED else UnavailableError
                 raise kind(f"{error.message}; nothing was changed") from error
 
     async def _join(self, request: JoiningRequest, *, is_host: bool) -> JoiningReply:

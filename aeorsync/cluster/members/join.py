@@ -50,7 +50,7 @@ from aeorsync.wire.blobs import ConfigReply
 from aeorsync.wire.invitations import Invitee
 from aeorsync.wire.peers import JoinReply, JoinRequest
 
-REFUSED: Final = 7
+EXIT_REFUSED: Final = 7
 """Exit code: the cluster refused."""
 UNREACHABLE: Final = 8
 """Exit code: the cluster did not respond."""
@@ -119,12 +119,12 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
             parse_address(target), secret, request, dial, query
         )
     if reply.responding_node_id == joining.node_id:
-        raise StartupError(f"cannot join: {target} is this node itself", REFUSED)
+        raise StartupError(f"cannot join: {target} is this node itself", EXIT_REFUSED)
     try:
         key = SigningKey.from_text(reply.signing_key)
     except BadRequestError as error:
         text = f"cannot join: {target} sent no signing key; {error.message}"
-        raise StartupError(text, REFUSED) from error
+        raise StartupError(text, EXIT_REFUSED) from error
     return JoinResult(key, reply.responding_node_id, is_foreign, reply.left)
 
 
@@ -147,7 +147,7 @@ async def redeem_code(
                 address, InvitationCode.parse(secret), Invitee(name, is_node=True)
             )
         except (BadRequestError, UnauthorizedError) as error:
-            raise StartupError(f"cannot join: {error.message}", REFUSED) from error
+            raise StartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
         if address.startswith("https:") and await is_signed_by(address, welcome.authority):
             known = fingerprint(welcome.authority)
     _redeemed[address, secret] = welcome.key, known
@@ -164,10 +164,10 @@ def as_startup_errors() -> Iterator[None]:
     except UnavailableError as error:
         raise NotYetError(f"cannot join: {error.message}", UNREACHABLE) from error
     except ConflictError as error:
-        raise StartupError(f"cannot join: {error.message}", REFUSED) from error
+        raise StartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
     except AeorError as error:
         text = f"cannot join: {error.message}; a root key of that cluster is required"
-        raise StartupError(text, REFUSED) from error
+        raise StartupError(text, EXIT_REFUSED) from error
 
 
 async def _request_join(

@@ -4,7 +4,7 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.join import REFUSED, UNREACHABLE, JoiningNode, join
+from aeorsync.cluster.members.join import EXIT_REFUSED, UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.connection import Connection, TokenFactory
@@ -67,22 +67,22 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
     cluster = Cluster(join=welcome())
     with pytest.raises(StartupError, match="is not an API key") as caught:
         run(join("http://a", secret, US, cluster.dial))
-    assert (caught.value.exit_code, cluster.requests) == (REFUSED, [])
+    assert (caught.value.exit_code, cluster.requests) == (EXIT_REFUSED, [])
 
 
 @pytest.mark.parametrize(
     ("step", "reply", "code", "text"),
     [
-        ("token", answer(401, b'{"error":"Invalid API key"}'), REFUSED, "Invalid API key"),
-        ("token", answer(429), REFUSED, "429"),
+        ("token", answer(401, b'{"error":"Invalid API key"}'), EXIT_REFUSED, "Invalid API key"),
+        ("token", answer(429), EXIT_REFUSED, "429"),
         ("token", httpx.ConnectError("refused"), UNREACHABLE, "refused"),
         ("token", httpx.ReadTimeout("slow"), UNREACHABLE, "in time"),
         ("token", answer(503, b'{"status":"starting"}'), UNREACHABLE, "503"),
-        ("token", answer(200, b"<html>"), REFUSED, "malformed response"),
-        ("join", answer(403, b'{"error":"no root"}'), REFUSED, "no root"),
-        ("join", welcome("???"), REFUSED, "key"),
-        ("join", welcome("c2hvcnQ="), REFUSED, "key"),
-        ("join", welcome(node_id=7), REFUSED, "this node itself"),
+        ("token", answer(200, b"<html>"), EXIT_REFUSED, "malformed response"),
+        ("join", answer(403, b'{"error":"no root"}'), EXIT_REFUSED, "no root"),
+        ("join", welcome("???"), EXIT_REFUSED, "key"),
+        ("join", welcome("c2hvcnQ="), EXIT_REFUSED, "key"),
+        ("join", welcome(node_id=7), EXIT_REFUSED, "this node itself"),
     ],
 )
 def test_failed_join_reports_the_reason_in_one_line(
@@ -99,4 +99,4 @@ def test_failed_join_reports_the_reason_in_one_line(
 def test_invalid_address_cannot_be_joined() -> None:
     with pytest.raises(StartupError) as caught:
         run(join("nodeA:6830", API_KEY, US, Cluster().dial))
-    assert caught.value.exit_code == REFUSED
+    assert caught.value.exit_code == EXIT_REFUSED
