@@ -52,7 +52,7 @@ from aeorsync.wire.peers import JoinReply, JoinRequest
 
 EXIT_REFUSED: Final = 7
 """Exit code: the cluster refused."""
-UNREACHABLE: Final = 8
+EXIT_UNREACHABLE: Final = 8
 """Exit code: the cluster did not respond."""
 Dial = Callable[[str, TokenFactory | None], PeerClient]
 _redeemed: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
@@ -162,7 +162,7 @@ def as_startup_errors() -> Iterator[None]:
     except UntrustedError as error:
         raise StartupError(f"cannot join: {error.message}", TLS_EXIT_CODE) from error
     except UnavailableError as error:
-        raise NotYetError(f"cannot join: {error.message}", UNREACHABLE) from error
+        raise NotYetError(f"cannot join: {error.message}", EXIT_UNREACHABLE) from error
     except ConflictError as error:
         raise StartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
     except AeorError as error:

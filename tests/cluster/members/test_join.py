@@ -4,7 +4,7 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.join import EXIT_REFUSED, UNREACHABLE, JoiningNode, join
+from aeorsync.cluster.members.join import EXIT_REFUSED, EXIT_UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.connection import Connection, TokenFactory
@@ -75,9 +75,9 @@ def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
     [
         ("token", answer(401, b'{"error":"Invalid API key"}'), EXIT_REFUSED, "Invalid API key"),
         ("token", answer(429), EXIT_REFUSED, "429"),
-        ("token", httpx.ConnectError("refused"), UNREACHABLE, "refused"),
-        ("token", httpx.ReadTimeout("slow"), UNREACHABLE, "in time"),
-        ("token", answer(503, b'{"status":"starting"}'), UNREACHABLE, "503"),
+        ("token", httpx.ConnectError("refused"), EXIT_UNREACHABLE, "refused"),
+        ("token", httpx.ReadTimeout("slow"), EXIT_UNREACHABLE, "in time"),
+        ("token", answer(503, b'{"status":"starting"}'), EXIT_UNREACHABLE, "503"),
         ("token", answer(200, b"<html>"), EXIT_REFUSED, "malformed response"),
         ("join", answer(403, b'{"error":"no root"}'), EXIT_REFUSED, "no root"),
         ("join", welcome("???"), EXIT_REFUSED, "key"),
