@@ -59,7 +59,7 @@ _redeemed: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
 """Redeemed codes, by address and code. A code works only once, but startup may be repeated, for
 example after a merge prompt."""
 
-WOULD_MERGE: Final = 13
+EXIT_WOULD_MERGE: Final = 13
 """Exit code: joining would merge two clusters, and the user has not agreed to that."""
 _MAX_NAMED: Final = 3
 _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
@@ -215,7 +215,7 @@ class MergeError(StartupError):
     def __init__(self, lines: Sequence[str]) -> None:
         self.lines = tuple(lines)
         text = "Nothing was changed. To merge the two clusters, pass --merge once"
-        super().__init__(" ".join((*lines, text)), WOULD_MERGE)
+        super().__init__(" ".join((*lines, text)), EXIT_WOULD_MERGE)
 
 
 @dataclass(frozen=True, slots=True)
