@@ -61,7 +61,7 @@ example after a merge prompt."""
 
 EXIT_WOULD_MERGE: Final = 13
 """Exit code: joining would merge two clusters, and the user has not agreed to that."""
-_MAX_NAMED: Final = 3
+_MAX_LISTED_PEERS: Final = 3
 _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
 
 
@@ -341,8 +341,8 @@ def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: s
         keys,
     ]
     if contents.other_members or contents.linked:
-        known = ", ".join(contents.linked[:_MAX_NAMED]) or "the other nodes"
-        more = f" and {len(contents.linked) - _MAX_NAMED} more" if contents.linked[_MAX_NAMED:] else ""
+        known = ", ".join(contents.linked[:_MAX_LISTED_PEERS]) or "the other nodes"
+        more = f" and {len(contents.linked) - _MAX_LISTED_PEERS} more" if contents.linked[_MAX_LISTED_PEERS:] else ""
         lines.append(
             f"The current peers ({known}{more}) are cut off until each of them joins, too."
         )
