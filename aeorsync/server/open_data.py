@@ -26,7 +26,7 @@ from aeorsync.cluster.members.join import (
     dialer,
     join,
     redeem_code,
-    require_consent,
+    require_merge_consent,
 )
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth import tokens
@@ -219,7 +219,7 @@ async def join_existing(
         key = _current_signing_key(folder, identity)
         names = [] if key is None else [key.fingerprint, *former_cluster_names(repository, key)]
         own_token = None if key is None else partial(peer_token, key, SystemClock())
-        await require_consent(
+        await require_merge_consent(
             repository, names, settings.join, settings.join_token, own_token, dial
         )
     granted = await request_join()

@@ -271,7 +271,7 @@ class _Cluster:
     is_ours: bool  # whether it accepts tokens signed with this node's key
 
 
-async def require_consent(
+async def require_merge_consent(
     repository: Repository,
     names: Sequence[str],
     target: str,
