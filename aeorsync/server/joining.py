@@ -33,7 +33,7 @@ from aeorsync.cluster.members.join import (
     as_startup_errors,
     dialer,
     redeem_code,
-    token_for,
+    obtain_token,
 )
 from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_peer_settings
 from aeorsync.config.settings import Settings
@@ -139,7 +139,7 @@ class Joiner:
         if request.verify_tls:
             dial = await establish_join_trust(address, known, self.dial)
         with as_startup_errors():
-            token = await token_for(address, secret, dial)
+            token = await obtain_token(address, secret, dial)
         remote = dial(address, lambda: token)
         try:
             is_alone = await self.member.roster.current_ids() <= {self.member.node_id}

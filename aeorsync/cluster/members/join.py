@@ -173,7 +173,7 @@ def as_startup_errors() -> Iterator[None]:
 async def _request_join(
     address: str, secret: str, request: JoinRequest, dial: Dial, query: str
 ) -> tuple[JoinReply, bool]:
-    token = await token_for(address, secret, dial)
+    token = await obtain_token(address, secret, dial)
     remote = dial(address, lambda: token)
     try:
         reply = await remote.join(request, query)
@@ -193,7 +193,7 @@ async def _is_versionless(remote: PeerClient) -> bool:
     return False
 
 
-async def token_for(address: str, secret: str, dial: Dial) -> str:
+async def obtain_token(address: str, secret: str, dial: Dial) -> str:
     """Return a token for the node at ``address``; ``secret`` is a token or an API key.
 
     Nothing is sent if the secret cannot be either.
@@ -300,7 +300,7 @@ async def _fetch_cluster_identity(
     address: str, secret: str, ours: TokenFactory | None, dial: Dial
 ) -> _Cluster:
     """Request the name of a node's cluster, without changing anything."""
-    token = await token_for(address, secret, dial)
+    token = await obtain_token(address, secret, dial)
     remote = dial(address, lambda: token)
     try:
         response = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_TIMEOUT_S)
