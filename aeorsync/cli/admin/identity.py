@@ -171,7 +171,7 @@ def leave(
     this node's changes to them before shutting it down, use aeorsync cluster leave instead.
     """
     # Imported here: help and refusals need not wait for it.
-    from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
+    from aeorsync.cluster.members.join import count_cluster_contents  # noqa: PLC0415
     from aeorsync.cluster.members.leave import (  # noqa: PLC0415
         describe_orphans,
         find_orphans,
@@ -198,7 +198,7 @@ def leave(
         )
         confirm("\n".join((*lines, question)), is_agreed=yes)
         new = make_standalone(folder, repository).fingerprint
-        has, now = contents_of_cluster(repository), repository.head.node
+        has, now = count_cluster_contents(repository), repository.head.node
     result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
     quoted = shlex.quote(str(data))
     text = _LEFT_CLUSTER_MESSAGE.format(

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import print_response
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cluster.members.join import contents_of_cluster
+from aeorsync.cluster.members.join import count_cluster_contents
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnavailableError
@@ -112,7 +112,7 @@ def _save_key_in_identity_file(file: Path, key: SigningKey) -> str | None:
 
 def _describe_consequences(repository: Repository, key: SigningKey) -> str:
     """Describe the effect of importing a key on existing data. Empty for the last key used."""
-    has = contents_of_cluster(repository)
+    has = count_cluster_contents(repository)
     if has.is_empty or is_last_key(repository, key):
         return ""
     return (

@@ -246,7 +246,7 @@ class ClusterContents:
         return ", ".join(f"{n:,} {one if n == 1 else many}" for n, one, many in counts if n)
 
 
-def contents_of_cluster(repository: Repository) -> ClusterContents:
+def count_cluster_contents(repository: Repository) -> ClusterContents:
     """Count what a node has. Blocking."""
     accounts = Accounts(repository)
     members = [one for one in Members(repository).all().values() if not one.is_removed]
@@ -285,7 +285,7 @@ async def require_merge_consent(
     root key or token of the other cluster. ``ours`` creates tokens for this node's own cluster,
     and is None if that has no key yet.
     """
-    contents = await blocking.run(contents_of_cluster, repository)
+    contents = await blocking.run(count_cluster_contents, repository)
     if contents.is_empty:
         return
     with as_startup_errors():
