@@ -263,7 +263,7 @@ def count_cluster_contents(repository: Repository) -> ClusterContents:
 
 
 @dataclass(frozen=True, slots=True)
-class _Cluster:
+class _ClusterIdentity:
     """The cluster that is to be joined."""
 
     name: str  # its name; empty if the node does not send it
@@ -298,7 +298,7 @@ async def require_merge_consent(
 
 async def _fetch_cluster_identity(
     address: str, secret: str, ours: TokenFactory | None, dial: Dial
-) -> _Cluster:
+) -> _ClusterIdentity:
     """Request the name of a node's cluster, without changing anything."""
     token = await obtain_token(address, secret, dial)
     remote = dial(address, lambda: token)
@@ -311,19 +311,19 @@ async def _fetch_cluster_identity(
         await remote.close()
     if config.cluster:
         names = frozenset({config.cluster, *config.formerly})
-        return _Cluster(config.cluster, names, is_ours=False)
+        return _ClusterIdentity(config.cluster, names, is_ours=False)
     if ours is None:
-        return _Cluster("", frozenset(), is_ours=False)
+        return _ClusterIdentity("", frozenset(), is_ours=False)
     # Nodes of older versions and of other systems send no name. They are of this node's cluster if
     # they accept a token that was signed with this node's key.
     remote = dial(address, ours)
     try:
         await remote.fetch_node_id()
     except (UnauthorizedError, DeniedError):
-        return _Cluster("", frozenset(), is_ours=False)
+        return _ClusterIdentity("", frozenset(), is_ours=False)
     finally:
         await remote.close()
-    return _Cluster("", frozenset(), is_ours=True)
+    return _ClusterIdentity("", frozenset(), is_ours=True)
 
 
 def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
