@@ -48,13 +48,13 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     JOINING.remove(repository)
     NO_CONTACT_SINCE.remove(repository)
     end_absence(repository)  # the old cluster's deletions no longer apply
-    _take_new_id(repository)
+    _assign_new_node_id(repository)
     Members(repository).leave()
     REMOVED.remove(repository)
     return key
 
 
-def _take_new_id(repository: Repository) -> None:
+def _assign_new_node_id(repository: Repository) -> None:
     """Give the node a new id with the same write access. Durable on return."""
     policies, old, new = repository.policies, repository.head.node, new_node_id()
 
