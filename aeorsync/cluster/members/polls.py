@@ -38,7 +38,7 @@ from aeorsync.storage.records.followed import read_record
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 
-QUESTIONS: Final = join(SYSTEM, "questions")
+QUERIES_FOLDER: Final = join(SYSTEM, "questions")
 ANSWERS: Final = join(SYSTEM, "answers")
 MAX_POLLED: Final = 20_000
 """Maximum number of tombstones in one query."""
@@ -147,7 +147,7 @@ class TombstonePolls:
         published = self.read_replies().get(self._node)
         if published is None and not sources:
             return
-        queries = self._read_records(QUESTIONS, TombstoneQuery).values() if sources else ()
+        queries = self._read_records(QUERIES_FOLDER, TombstoneQuery).values() if sources else ()
         # A file in transit is not stored yet, although its sender may already have acknowledged.
         if not self._is_quiet():
             return
@@ -224,14 +224,14 @@ class TombstonePolls:
         """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None
         if not asked:
-            standing = self._read_records(QUESTIONS, TombstoneQuery).get(self._node)
+            standing = self._read_records(QUERIES_FOLDER, TombstoneQuery).get(self._node)
             if standing is not None and standing.tombstones:
-                self._write_record(QUESTIONS, TombstoneQuery(self._node, b"", []))
+                self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, b"", []))
             return
         head = self._repository.head
         tombstones = [(_hash(one.key), _hash(encode_entry(one.entry))) for one in asked]
         mark = _hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
-        self._write_record(QUESTIONS, TombstoneQuery(self._node, mark, tombstones))
+        self._write_record(QUERIES_FOLDER, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _Poll(mark, asked, members, first)
 
     def _read_records(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
