@@ -39,7 +39,7 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 
 QUERIES_FOLDER: Final = join(SYSTEM, "questions")
-ANSWERS: Final = join(SYSTEM, "answers")
+REPLIES_FOLDER: Final = join(SYSTEM, "answers")
 MAX_POLLED: Final = 20_000
 """Maximum number of tombstones in one query."""
 _HASH: Final = 16
@@ -133,7 +133,7 @@ class TombstonePolls:
 
     def read_replies(self) -> dict[int, TombstoneReplies]:
         """Return the latest replies of the partial replicas, by node id."""
-        return self._read_records(ANSWERS, TombstoneReplies)
+        return self._read_records(REPLIES_FOLDER, TombstoneReplies)
 
     def reply_to_queries(self) -> None:
         """Reply to all queries if this node is a partial replica; durable on return."""
@@ -157,7 +157,7 @@ class TombstonePolls:
         }
         replies = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
         if replies != published:
-            self._write_record(ANSWERS, replies)
+            self._write_record(REPLIES_FOLDER, replies)
 
     def _local_path_states(self, query: TombstoneQuery) -> bytes:
         paths = {path for path, _ in query.tombstones}

@@ -7,7 +7,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import Phase, given, settings
 
-from aeorsync.cluster.members.polls import ANSWERS, QUERIES_FOLDER
+from aeorsync.cluster.members.polls import REPLIES_FOLDER, QUERIES_FOLDER
 from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.cluster.members.conftest import AGE_MS, graves, nodes, opened, perform, rounds
@@ -75,7 +75,7 @@ async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths:
     for _ in range(ENOUGH):
         await cluster.cycle(part, whole)
         cluster.tend(part)
-        await cluster.part(whole, part, ANSWERS)
+        await cluster.part(whole, part, REPLIES_FOLDER)
         cluster.tend(whole)
 
 
@@ -138,7 +138,7 @@ async def test_malformed_poll_records_are_ignored(cluster: Cluster, data: bytes)
     cluster.narrow(a, **ONLY_A)
     await written(cluster, "/a")
     file = FileState(a.repository.store_bytes(data), "application/msgpack")
-    for folder in (QUERIES_FOLDER, ANSWERS):
+    for folder in (QUERIES_FOLDER, REPLIES_FOLDER):
         write = partial(put_file, path=join(folder, str(other.id)), file=file)
         a.repository.commit(write).result()
     cluster.delete(a, "/a")
@@ -155,7 +155,7 @@ STEPS = st.lists(
         st.tuples(st.just("write"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS), NODES),
         st.tuples(st.just("delete"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS)),
         st.tuples(st.just("cycle"), NODES, NODES),
-        st.tuples(st.just("part"), NODES, NODES, st.sampled_from([*PARTS, QUERIES_FOLDER, ANSWERS])),
+        st.tuples(st.just("part"), NODES, NODES, st.sampled_from([*PARTS, QUERIES_FOLDER, REPLIES_FOLDER])),
         st.tuples(st.just("narrow"), st.integers(1, 2), TERMS),
         st.tuples(st.just("grow old")),
         st.tuples(st.just("tend"), NODES),
