@@ -42,7 +42,7 @@ QUERIES_FOLDER: Final = join(SYSTEM, "questions")
 REPLIES_FOLDER: Final = join(SYSTEM, "answers")
 MAX_POLLED: Final = 20_000
 """Maximum number of tombstones in one query."""
-_HASH: Final = 16
+_HASH_BYTES: Final = 16
 _MAX_RECORD: Final = 1 << 23
 
 
@@ -269,4 +269,4 @@ def _compare_with_tombstone(here: bytes | None, tombstone: bytes) -> PathState:
 
 
 def _hash(data: bytes) -> bytes:
-    return blake3(data).digest(length=_HASH)
+    return blake3(data).digest(length=_HASH_BYTES)
