@@ -43,7 +43,7 @@ _REMOVED_HINT: Final = (
     "it with --join URL --merge"
 )
 
-TWIN_S: Final = 60.0
+LATE_REQUEST_GRACE_S: Final = 60.0
 """Seconds for which requests of a run that ended may still arrive."""
 SILENT_S: Final = 300.0
 """Seconds without a request after which a run has ended; a live run sends one per minute."""
@@ -222,7 +222,7 @@ class DuplicateNodes:
         a request of                                     means
         ------------                                     -----
         a new run                                        it was restarted, maybe from a backup
-        an older run, at most `TWIN_S` after a newer     the request was on its way
+        an older run, at most `LATE_REQUEST_GRACE_S` after a newer     the request was on its way
         one began
         an older run, later than that                    both are alive; the newer one is the copy
 
@@ -258,7 +258,7 @@ class DuplicateNodes:
         elif run not in node.past:
             node.past = [*node.past, node.run][-_REMEMBERED:]
             node.run, node.since, node.heard = run, now, now
-        elif now - node.since > TWIN_S:
+        elif now - node.since > LATE_REQUEST_GRACE_S:
             node.past.remove(run)
             node.copies.add(node.run)
             node.run, node.heard = run, now

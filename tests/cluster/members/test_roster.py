@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from aeorsync.api.web import problems
-from aeorsync.cluster.members.roster import SILENT_S, TWIN_S, DuplicateNodes, RejectionState
+from aeorsync.cluster.members.roster import SILENT_S, LATE_REQUEST_GRACE_S, DuplicateNodes, RejectionState
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
@@ -43,18 +43,18 @@ def test_node_may_restart_any_number_of_times() -> None:
 def test_later_of_two_concurrent_runs_is_rejected() -> None:
     runs = Runs()
     assert runs.refused(1, 2) == []
-    assert runs.refused(1, 2, 1, after_s=TWIN_S + 1) == [2]
+    assert runs.refused(1, 2, 1, after_s=LATE_REQUEST_GRACE_S + 1) == [2]
     for _ in range(3):
         assert runs.refused(2, 1, after_s=100) == [2]
     assert runs.refused(2, node=8) == []
     # The original restarts, and then the copy restarts.
     assert runs.refused(3, 4) == []
-    assert runs.refused(3, 4, 3, after_s=TWIN_S + 1) == [4]
+    assert runs.refused(3, 4, 3, after_s=LATE_REQUEST_GRACE_S + 1) == [4]
 
 
 @pytest.mark.parametrize(
     ("late_s", "refused", "silent_s"),
-    [(TWIN_S - 1, [], 100), (TWIN_S + 1, [2], SILENT_S + 1)],
+    [(LATE_REQUEST_GRACE_S - 1, [], 100), (LATE_REQUEST_GRACE_S + 1, [2], SILENT_S + 1)],
     ids=["a little", "for very long"],
 )
 def test_request_delayed_across_a_restart_locks_no_run_out_permanently(
