@@ -45,7 +45,7 @@ _REMOVED_HINT: Final = (
 
 LATE_REQUEST_GRACE_S: Final = 60.0
 """Seconds for which requests of a run that ended may still arrive."""
-SILENT_S: Final = 300.0
+RUN_EXPIRY_S: Final = 300.0
 """Seconds without a request after which a run has ended; a live run sends one per minute."""
 _REMEMBERED: Final = 100
 
@@ -244,7 +244,7 @@ class DuplicateNodes:
         """Record that a run of a node sent a request; TwinError if the run is a copy."""
         now = self._now()
         node = self._nodes.setdefault(node_id, _NodeRuns(run, now, now))
-        if run in node.copies and now - node.heard > SILENT_S:
+        if run in node.copies and now - node.heard > RUN_EXPIRY_S:
             node.copies.remove(run)
         if run in node.copies:
             raise TwinError(

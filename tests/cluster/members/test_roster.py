@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from aeorsync.api.web import problems
-from aeorsync.cluster.members.roster import SILENT_S, LATE_REQUEST_GRACE_S, DuplicateNodes, RejectionState
+from aeorsync.cluster.members.roster import RUN_EXPIRY_S, LATE_REQUEST_GRACE_S, DuplicateNodes, RejectionState
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
@@ -54,7 +54,7 @@ def test_later_of_two_concurrent_runs_is_rejected() -> None:
 
 @pytest.mark.parametrize(
     ("late_s", "refused", "silent_s"),
-    [(LATE_REQUEST_GRACE_S - 1, [], 100), (LATE_REQUEST_GRACE_S + 1, [2], SILENT_S + 1)],
+    [(LATE_REQUEST_GRACE_S - 1, [], 100), (LATE_REQUEST_GRACE_S + 1, [2], RUN_EXPIRY_S + 1)],
     ids=["a little", "for very long"],
 )
 def test_request_delayed_across_a_restart_locks_no_run_out_permanently(
