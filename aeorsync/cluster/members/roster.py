@@ -47,7 +47,7 @@ LATE_REQUEST_GRACE_S: Final = 60.0
 """Seconds for which requests of a run that ended may still arrive."""
 RUN_EXPIRY_S: Final = 300.0
 """Seconds without a request after which a run has ended; a live run sends one per minute."""
-_REMEMBERED: Final = 100
+_MAX_REMEMBERED_RUNS: Final = 100
 
 RENEW_S: Final = 5.0
 """Seconds between checks for a removal that another process recorded."""
@@ -256,7 +256,7 @@ class DuplicateNodes:
         if run == node.run:
             node.heard = now
         elif run not in node.past:
-            node.past = [*node.past, node.run][-_REMEMBERED:]
+            node.past = [*node.past, node.run][-_MAX_REMEMBERED_RUNS:]
             node.run, node.since, node.heard = run, now, now
         elif now - node.since > LATE_REQUEST_GRACE_S:
             node.past.remove(run)
