@@ -49,7 +49,7 @@ RUN_EXPIRY_S: Final = 300.0
 """Seconds without a request after which a run has ended; a live run sends one per minute."""
 _MAX_REMEMBERED_RUNS: Final = 100
 
-RENEW_S: Final = 5.0
+REMOVAL_CHECK_INTERVAL_S: Final = 5.0
 """Seconds between checks for a removal that another process recorded."""
 STANDALONE_HINT: Final = (
     "to make this node standalone, with all its files, stop it and run: aeorsync leave -D DATA"
@@ -309,7 +309,7 @@ class RejectionState:
         """Load a removal that another process recorded in this node's shared store."""
         now = asyncio.get_running_loop().time()
         if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:
-            self._renew_at = now + RENEW_S
+            self._renew_at = now + REMOVAL_CHECK_INTERVAL_S
             self._is_removed = bool(await blocking.run(REMOVED.read, self._repository))
 
     async def record_error(self, peer: int, error: AeorError) -> None:
