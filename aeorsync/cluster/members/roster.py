@@ -54,7 +54,7 @@ REMOVAL_CHECK_INTERVAL_S: Final = 5.0
 STANDALONE_HINT: Final = (
     "to make this node standalone, with all its files, stop it and run: aeorsync leave -D DATA"
 )
-_REASONS: Final[dict[type[AeorError], str]] = {
+_REJECTION_REASONS: Final[dict[type[AeorError], str]] = {
     RemovedError: "this node was removed from its cluster",
     TwinError: "two machines run as this node, since a data folder was copied: stop one of them",
     RevokedError: "the certificate of this node was revoked",
@@ -290,7 +290,7 @@ class RejectionState:
     def reason(self) -> str | None:
         """Why this node rejects writes; None if it accepts them. Safe from any thread."""
         why = (
-            _REASONS[RemovedError]
+            _REJECTION_REASONS[RemovedError]
             if self._is_removed
             else next(iter([*self._reasons_by_peer.values()]), None)
         )
@@ -314,17 +314,17 @@ class RejectionState:
 
     async def record_error(self, peer: int, error: AeorError) -> None:
         """Record the error that ended a connection; a removal is durable on return."""
-        kind = next((kind for kind in _REASONS if isinstance(error, kind)), None)
+        kind = next((kind for kind in _REJECTION_REASONS if isinstance(error, kind)), None)
         # The peer may also report its own removal. All releases name the node in the message.
         if kind is None or f"node {self._node_id} " not in error.told:
             return
         if self.reason is None:
-            _log.error("this node no longer accepts writes", reason=_REASONS[kind], said_by=peer)
+            _log.error("this node no longer accepts writes", reason=_REJECTION_REASONS[kind], said_by=peer)
         until = error.details.get("revoked_until")
         if isinstance(until, int):
             await blocking.run(self._record_revocation, until)
         if kind is not RemovedError:
-            self._reasons_by_peer[peer] = _REASONS[kind]
+            self._reasons_by_peer[peer] = _REJECTION_REASONS[kind]
         elif not self._is_removed:
             self._is_removed = True
             await blocking.run(partial(REMOVED.write, self._repository, value=True))
