@@ -45,7 +45,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import REPLACED
 
-ROUNDS: Final = 24
+SCANS_PER_RETENTION: Final = 24
 """Number of scans per retention period, within the limits below."""
 MIN_INTERVAL_S: Final = 1.0
 MAX_INTERVAL_S: Final = 3600.0
@@ -242,4 +242,4 @@ class TombstoneCollector:
 
 def interval_s(retention_s: float) -> float:
     """Return the interval between scans, and between requests for a peer's knowledge."""
-    return min(max(retention_s / ROUNDS, MIN_INTERVAL_S), MAX_INTERVAL_S)
+    return min(max(retention_s / SCANS_PER_RETENTION, MIN_INTERVAL_S), MAX_INTERVAL_S)
