@@ -49,7 +49,7 @@ SCANS_PER_RETENTION: Final = 24
 """Number of scans per retention period, within the limits below."""
 MIN_INTERVAL_S: Final = 1.0
 MAX_INTERVAL_S: Final = 3600.0
-BATCH: Final = 1000
+TOMBSTONES_PER_COMMIT: Final = 1000
 """Tombstones that one commit drops."""
 
 _log = get_logger(__name__)
@@ -64,7 +64,7 @@ class ForgetPlan:
         must_publish: Whether other nodes are waiting for this node to publish its knowledge.
         is_retracted: Whether this node has published more than it knows now, because its database
             was restored from an older copy.
-        droppable: The first `BATCH` tombstones that can be dropped.
+        droppable: The first `TOMBSTONES_PER_COMMIT` tombstones that can be dropped.
         waiting: Number of old tombstones that some node has not acknowledged.
         pollable: The first `MAX_POLLED` waiting tombstones that a poll can decide.
         members: The members that were not removed.
@@ -160,7 +160,7 @@ class TombstoneCollector:
         while True:
             if plan.droppable:
                 forgotten += self._repository.remove_tombstones(plan.droppable).result()
-            if len(plan.droppable) < BATCH:
+            if len(plan.droppable) < TOMBSTONES_PER_COMMIT:
                 polled = self._poll(plan)
                 return ForgetReport(forgotten + polled, plan.waiting - polled)
             plan = self._plan()
@@ -177,7 +177,7 @@ class TombstoneCollector:
         ):
             self._polls.kept.clear()
             self._kept_since = self._wall.now_ms()
-        batches = (free[at : at + BATCH] for at in range(0, len(free), BATCH))
+        batches = (free[at : at + TOMBSTONES_PER_COMMIT] for at in range(0, len(free), TOMBSTONES_PER_COMMIT))
         return sum(self._repository.remove_tombstones(batch).result() for batch in batches)
 
     def _plan(self) -> ForgetPlan:
@@ -210,7 +210,7 @@ class TombstoneCollector:
                     continue
                 if all(knows_all_versions(vector, entry) for vector in vectors):
                     droppable.append((key, entry))
-                    if len(droppable) >= BATCH:
+                    if len(droppable) >= TOMBSTONES_PER_COMMIT:
                         break
                     continue
                 waiting += 1
