@@ -56,7 +56,7 @@ _log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class ForgetPlan:
+class TombstoneDropPlan:
     """The result of one scan of the tombstones.
 
     Attributes:
@@ -165,7 +165,7 @@ class TombstoneCollector:
                 return ForgetReport(forgotten + polled, plan.waiting - polled)
             plan = self._plan()
 
-    def _poll(self, plan: ForgetPlan) -> int:
+    def _poll(self, plan: TombstoneDropPlan) -> int:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.reply_to_queries()
         free = [
@@ -180,7 +180,7 @@ class TombstoneCollector:
         batches = (free[at : at + TOMBSTONES_PER_COMMIT] for at in range(0, len(free), TOMBSTONES_PER_COMMIT))
         return sum(self._repository.remove_tombstones(batch).result() for batch in batches)
 
-    def _plan(self) -> ForgetPlan:
+    def _plan(self) -> TombstoneDropPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known_versions()
         limit = self._repository.proven_time.now_ms() - self._retention_ms
@@ -224,7 +224,7 @@ class TombstoneCollector:
                         pollable.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None
         must_publish = (must_publish or is_late) and can_publish and self._node in members
-        return ForgetPlan(
+        return TombstoneDropPlan(
             known,
             must_publish,
             is_retracted and can_publish,
