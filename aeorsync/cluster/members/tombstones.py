@@ -80,7 +80,7 @@ class TombstoneDropPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class ForgetReport:
+class TombstoneDropReport:
     """Numbers of tombstones that were dropped, and that some node has not acknowledged yet."""
 
     forgotten: int
@@ -146,7 +146,7 @@ class TombstoneCollector:
             if report.forgotten:
                 _log.info("graves", forgotten=report.forgotten, waiting=report.waiting)
 
-    def collect(self) -> ForgetReport:
+    def collect(self) -> TombstoneDropReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
         plan = self._plan()
         if plan.is_retracted:
@@ -162,7 +162,7 @@ class TombstoneCollector:
                 forgotten += self._repository.remove_tombstones(plan.droppable).result()
             if len(plan.droppable) < TOMBSTONES_PER_COMMIT:
                 polled = self._poll(plan)
-                return ForgetReport(forgotten + polled, plan.waiting - polled)
+                return TombstoneDropReport(forgotten + polled, plan.waiting - polled)
             plan = self._plan()
 
     def _poll(self, plan: TombstoneDropPlan) -> int:
