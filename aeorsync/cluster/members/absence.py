@@ -51,7 +51,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from aeorsync.cluster.members.tombstones import interval_s
+from aeorsync.cluster.members.tombstones import scan_interval_s
 from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import parse_hash
@@ -192,7 +192,7 @@ class MissedDeletionGuard:
             await self.recheck_clock()
             if self.may_sync:
                 await self._record_running()
-            await asyncio.sleep(interval_s(self._retention_s))
+            await asyncio.sleep(scan_interval_s(self._retention_s))
 
     def pending_check(self) -> Return | None:
         """Return the pending check that blocks syncing; None if there is none."""

@@ -113,7 +113,7 @@ class TombstoneCollector:
         self._is_quiet = is_quiet
         self._polls = TombstonePolls(repository, is_quiet)
         self._kept_since = wall.now_ms()
-        self.interval_s = interval_s(retention_s)
+        self.interval_s = scan_interval_s(retention_s)
 
     async def run(self) -> None:
         """Call `collect` periodically, and when a peer has outdated knowledge of this node.
@@ -240,6 +240,6 @@ class TombstoneCollector:
             self._members.acknowledge(Ack(self._node, self._wall.now_ms(), vector))
 
 
-def interval_s(retention_s: float) -> float:
+def scan_interval_s(retention_s: float) -> float:
     """Return the interval between scans, and between requests for a peer's knowledge."""
     return min(max(retention_s / SCANS_PER_RETENTION, MIN_INTERVAL_S), MAX_INTERVAL_S)

@@ -5,7 +5,7 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
-from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, MIN_INTERVAL_S, interval_s
+from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, MIN_INTERVAL_S, scan_interval_s
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.knowledge import Ack, to_vector
 from aeorsync.core.versions import Entry
@@ -232,6 +232,6 @@ async def test_node_that_published_more_than_it_knows_retracts_it(cluster: Clust
 
 
 def test_tombstone_scan_interval_stays_within_its_limits() -> None:
-    assert interval_s(1) == MIN_INTERVAL_S
-    assert interval_s(30 * 86400) == MAX_INTERVAL_S
-    assert interval_s(24 * 60) == 60
+    assert scan_interval_s(1) == MIN_INTERVAL_S
+    assert scan_interval_s(30 * 86400) == MAX_INTERVAL_S
+    assert scan_interval_s(24 * 60) == 60
