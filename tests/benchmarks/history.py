@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from aeorsync.cluster.members.version_cleanup import THINNING_S
+from aeorsync.cluster.members.version_cleanup import THINNING_INTERVAL_S
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content
@@ -94,7 +94,7 @@ def _save(draft: Draft, saves: Sequence[tuple[int, Content]], now_ms: int) -> No
 
 def seed(store: EmbeddedStore, repository: Repository, case: Case, clock: Past) -> None:
     """Make all saves of a case."""
-    turns = max(1, int(THINNING_S * 1000) // case.pause_ms)
+    turns = max(1, int(THINNING_INTERVAL_S * 1000) // case.pause_ms)
     for first in range(0, case.saves, turns):
         waiting = []
         for _ in range(min(turns, case.saves - first)):

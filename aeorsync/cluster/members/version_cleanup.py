@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 
-THINNING_S: Final = 600.0
+THINNING_INTERVAL_S: Final = 600.0
 _IDLE_FACTOR: Final = 50
 """The pause after a scan of all replaced versions, as a multiple of the scan's duration."""
 
@@ -31,7 +31,7 @@ _log = get_logger(__name__)
 async def thin_regularly(repository: Repository) -> None:
     """Periodically thin out the version history of all paths. Runs until cancelled."""
     loop = asyncio.get_running_loop()
-    pause_s = THINNING_S
+    pause_s = THINNING_INTERVAL_S
     while True:
         await asyncio.sleep(pause_s)
         began = loop.time()
@@ -42,7 +42,7 @@ async def thin_regularly(repository: Repository) -> None:
         else:
             if removed:
                 _log.info("versions thinned out", removed=removed)
-        pause_s = max(THINNING_S, _IDLE_FACTOR * (loop.time() - began))
+        pause_s = max(THINNING_INTERVAL_S, _IDLE_FACTOR * (loop.time() - began))
 
 
 async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
