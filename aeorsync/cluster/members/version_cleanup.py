@@ -19,7 +19,7 @@ THINNING_INTERVAL_S: Final = 600.0
 _IDLE_FACTOR: Final = 50
 """The pause after a scan of all replaced versions, as a multiple of the scan's duration."""
 
-PAUSE_S: Final = 2.0
+MIN_PURGE_PAUSE_S: Final = 2.0
 """Minimum pause between checks for pending purges."""
 RETRY_S: Final = 60.0
 """Maximum of that pause, and the initial backoff after a failure."""
@@ -51,7 +51,7 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
     done: tuple[bytes, bytes] | None = None
     failures = 0
     while True:
-        head, pause_s = repository.head, PAUSE_S
+        head, pause_s = repository.head, MIN_PURGE_PAUSE_S
         if (head.root, head.graves) != done:
             began, done = loop.time(), None
             try:
@@ -63,5 +63,5 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
                 pause_s = backoff(failures, RETRY_S, _MAX_RETRY_S, jitter=1)
             else:
                 failures = 0
-                pause_s = min(RETRY_S, max(PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
+                pause_s = min(RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
         await asyncio.sleep(pause_s)
