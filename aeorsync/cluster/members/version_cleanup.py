@@ -21,7 +21,7 @@ _IDLE_FACTOR: Final = 50
 
 MIN_PURGE_PAUSE_S: Final = 2.0
 """Minimum pause between checks for pending purges."""
-RETRY_S: Final = 60.0
+PURGE_RETRY_S: Final = 60.0
 """Maximum of that pause, and the initial backoff after a failure."""
 _MAX_RETRY_S: Final = 600.0
 
@@ -60,8 +60,8 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
             except AeorError as error:
                 _log.warning("purge failed; will retry", reason=error.message)
                 failures += 1
-                pause_s = backoff(failures, RETRY_S, _MAX_RETRY_S, jitter=1)
+                pause_s = backoff(failures, PURGE_RETRY_S, _MAX_RETRY_S, jitter=1)
             else:
                 failures = 0
-                pause_s = min(RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
+                pause_s = min(PURGE_RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
         await asyncio.sleep(pause_s)
