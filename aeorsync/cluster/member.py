@@ -43,7 +43,7 @@ from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
-from aeorsync.cluster.members.version_cleanup import thin_regularly
+from aeorsync.cluster.members.version_cleanup import thin_versions_periodically
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
     LinkDefaults,
@@ -188,7 +188,7 @@ class Member:
         supervisor.start("mesh", self.mesh.run)
         if self._tombstones is not None:
             supervisor.start("graves", self._tombstones.run)
-        supervisor.start("thinning", partial(thin_regularly, self._context.repository))
+        supervisor.start("thinning", partial(thin_versions_periodically, self._context.repository))
 
     async def stop(self) -> None:
         """Stop all links and background tasks, and wait until their writes are done."""

@@ -28,7 +28,7 @@ _MAX_RETRY_S: Final = 600.0
 _log = get_logger(__name__)
 
 
-async def thin_regularly(repository: Repository) -> None:
+async def thin_versions_periodically(repository: Repository) -> None:
     """Periodically thin out the version history of all paths. Runs until cancelled."""
     loop = asyncio.get_running_loop()
     pause_s = THINNING_INTERVAL_S
