@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, cast
 from aeorsync.api.operations.jobs import announce_placement, open_task_queue, runner
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.members.version_cleanup import purge_regularly
+from aeorsync.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.cluster.peers.scope import passes_from
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Exit, Settings
@@ -114,7 +114,7 @@ class BackgroundServices:
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)
         purging = await blocking.run(self._create_purge_worker)
-        supervisor.start("purges", partial(purge_regularly, node.repository, purging))
+        supervisor.start("purges", partial(process_purges_periodically, node.repository, purging))
         if node.search is not None:
             supervisor.start("search", node.search.run)
 

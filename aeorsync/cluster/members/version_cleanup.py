@@ -45,7 +45,7 @@ async def thin_versions_periodically(repository: Repository) -> None:
         pause_s = max(THINNING_INTERVAL_S, _IDLE_FACTOR * (loop.time() - began))
 
 
-async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
+async def process_purges_periodically(repository: Repository, purging: PurgeWorker) -> None:
     """Carry out purges after each change, and while any is pending. Runs until cancelled."""
     loop = asyncio.get_running_loop()
     done: tuple[bytes, bytes] | None = None
