@@ -83,7 +83,7 @@ def pending_paths(
     the client's version replaces all that this node has. If only this node's own filters hide it,
     there is nothing to wait for: the client can upload it.
     """
-    if any(_has_more(peer, now_ms) for peer in peers):
+    if any(_may_have_unsent_changes(peer, now_ms) for peer in peers):
         return list(paths)
     ours = [Filter.parse(peer.sync_paths, peer.excludes) for peer in peers]
     # A peer whose filters have hidden nothing so far sends everything that it has.
@@ -101,7 +101,7 @@ def _passes_all_filters(filters: Sequence[Filter], path: str) -> bool:
     return all(one.accepts_everything or one.passes(path) for one in filters)
 
 
-def _has_more(peer: PeerState, now_ms: int) -> bool:
+def _may_have_unsent_changes(peer: PeerState, now_ms: int) -> bool:
     """Return whether the link is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
