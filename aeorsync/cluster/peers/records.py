@@ -31,7 +31,7 @@ from aeorsync.wire.peers import PeerSettings
 _LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
-_MAX_OTHERS: Final = 4
+_MAX_PREVIOUS_ADDRESSES: Final = 4
 _FORM: Final = {"form": 2}
 """Marks records in which only explicitly set fields have a value."""
 _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
@@ -145,7 +145,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def address_changes(self, address: str) -> dict[str, object]:
         """Return the fields that change when the peer moves to another address."""
         others = [one for one in (self.address, *self.others) if one != address]
-        return {"address": address, "others": tuple(others[:_MAX_OTHERS])}
+        return {"address": address, "others": tuple(others[:_MAX_PREVIOUS_ADDRESSES])}
 
     def explicit_settings(self) -> dict[str, object]:
         """Return the settings that differ from their defaults."""
