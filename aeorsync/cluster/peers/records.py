@@ -32,7 +32,7 @@ _LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
-_FORM: Final = {"form": 2}
+_FORMAT_MARKER: Final = {"form": 2}
 """Marks records in which only explicitly set fields have a value."""
 _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values that mean "not set" in older records."""
@@ -233,7 +233,7 @@ class LinkStore:
         """Store a link; durable on return. BadRequestError if it has too many filters."""
         link.check()
         fields = {name: value for name, value in asdict(link).items() if value is not None}
-        _LINKS.at(str(link.id)).write(self._repository, fields | _FORM)
+        _LINKS.at(str(link.id)).write(self._repository, fields | _FORMAT_MARKER)
 
     def remove(self, link: LinkRecord) -> None:
         """Remove a link and its cursors."""
