@@ -34,7 +34,7 @@ _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
 _FORMAT_MARKER: Final = {"form": 2}
 """Marks records in which only explicitly set fields have a value."""
-_PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
+_LEGACY_UNSET_VALUES: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values that mean "not set" in older records."""
 
 E = TypeVar("E", bound=Enum)
@@ -264,7 +264,7 @@ class LinkStore:
 
 def _read(fields: dict[str, Any]) -> LinkRecord:
     if "form" not in fields:
-        fields = {name: value for name, value in fields.items() if _PLAIN.get(name) != value}
+        fields = {name: value for name, value in fields.items() if _LEGACY_UNSET_VALUES.get(name) != value}
     return msgspec.convert(fields, LinkRecord)
 
 
