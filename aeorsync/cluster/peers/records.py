@@ -41,7 +41,7 @@ E = TypeVar("E", bound=Enum)
 RESTART_FIELDS: Final = frozenset({"address", "enabled"})
 """Fields whose change requires a restart of the link."""
 
-_PARTED: Final = Notes("parted", TEXT)
+_DISCONNECTED_NODES: Final = Notes("parted", TEXT)
 
 
 class Direction(Enum):
@@ -522,15 +522,15 @@ class UnlinkedNodes:
 
     def all(self) -> dict[int, Remover]:
         """Return who removed the link, by node id."""
-        notes = _PARTED.all(self._repository)
+        notes = _DISCONNECTED_NODES.all(self._repository)
         return {int(node_id): Remover(who) for node_id, who in notes.items()}
 
     def add(self, node_id: int, remover: Remover) -> None:
         """Store that the link to a node was removed; durable on return."""
-        _PARTED.at(str(node_id)).write(self._repository, remover.value)
+        _DISCONNECTED_NODES.at(str(node_id)).write(self._repository, remover.value)
 
     def remove(self, node_id: int) -> None:
         """Forget that the link to a node was removed; durable on return."""
-        note = _PARTED.at(str(node_id))
+        note = _DISCONNECTED_NODES.at(str(node_id))
         if note.read(self._repository) is not None:
             note.remove(self._repository)
