@@ -18,7 +18,7 @@ from typing import Annotated, Final, TypeVar
 
 import msgspec
 
-from aeorsync.cluster.peers.records import is_id
+from aeorsync.cluster.peers.records import is_valid_id
 from aeorsync.core.hlc import MAX_AHEAD_MS
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, TooLargeError, UnavailableError
@@ -217,7 +217,7 @@ async def identify_peer(remote: PeerClient) -> AeordbPeer:
     node = await remote.fetch_node_id()
     if node is None:
         return AeordbPeer(calls, "", None)
-    return AeordbPeer(calls, str(node), node if is_id(node) else None)
+    return AeordbPeer(calls, str(node), node if is_valid_id(node) else None)
 
 
 def _millis(date: str) -> int | None:

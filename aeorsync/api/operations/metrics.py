@@ -15,7 +15,7 @@ from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, jso
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.lag import SyncHealth, sync_health
-from aeorsync.cluster.peers.records import PeerState, is_id
+from aeorsync.cluster.peers.records import PeerState, is_valid_id
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.sync_history import DIRECTIONS, MAX_LIMIT, STATUSES, CycleRow
@@ -149,6 +149,6 @@ def _optional_id(query: Query, name: str) -> int | None:
     text = query.text(name)
     if not text:
         return None
-    if not _NUMBER.match(text) or not is_id(int(text)):
+    if not _NUMBER.match(text) or not is_valid_id(int(text)):
         raise BadRequestError(f"{name} must be a whole number of at least 1")
     return int(text)

@@ -39,7 +39,7 @@ from aeorsync.cluster.peers.records import (
     LinkStore,
     PeerState,
     changed_fields,
-    is_id,
+    is_valid_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
@@ -510,7 +510,7 @@ async def fetch_node_id(context: PeerConnectionContext, address: str) -> int | N
         return None
     finally:
         await remote.close()
-    return reply.node_id if is_id(reply.node_id) else None
+    return reply.node_id if is_valid_id(reply.node_id) else None
 
 
 def reverse_direction(direction: str) -> str:

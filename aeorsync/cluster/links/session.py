@@ -32,7 +32,7 @@ import msgspec
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_id
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_valid_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
@@ -247,7 +247,7 @@ class NodeSession:
         return self._record_clock_estimate()
 
     async def _check_identity(self, reply: ClockReply) -> None:
-        if not (is_id(reply.node_id) and is_id(reply.database)):
+        if not (is_valid_id(reply.node_id) and is_valid_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
         await self._link.record_node_id(reply.node_id)
         self._link.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)

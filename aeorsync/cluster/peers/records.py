@@ -406,7 +406,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
         return self.label or self.name or str(self.node_id)
 
 
-def is_id(number: int) -> bool:
+def is_valid_id(number: int) -> bool:
     """Return whether a number can be the id of a node or of a database."""
     return 0 < number <= _MAX_ID
 

@@ -9,7 +9,7 @@ from aeorsync.cluster.peers.records import (
     LinkRecord,
     LinkStore,
     changed_fields,
-    is_id,
+    is_valid_id,
     parse_filters,
     parse_label,
     parse_peer_settings,
@@ -92,7 +92,7 @@ def test_direction_determines_pulling_and_pushing(
     [(1, True), ((1 << 63) - 1, True), (0, False), (-1, False), (1 << 63, False)],
 )
 def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> None:
-    assert is_id(number) is is_one
+    assert is_valid_id(number) is is_one
 
 
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
