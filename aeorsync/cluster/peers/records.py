@@ -227,7 +227,7 @@ class LinkStore:
     def load_all(self) -> list[LinkRecord]:
         """Return all links, oldest first."""
         notes = _LINKS.all(self._repository).values()
-        return sorted(map(_read, notes), key=lambda record: (record.added_at, record.id))
+        return sorted(map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id))
 
     def save(self, link: LinkRecord) -> None:
         """Store a link; durable on return. BadRequestError if it has too many filters."""
@@ -262,7 +262,7 @@ class LinkStore:
         _PUSHES.at(str(link.id)).write(self._repository, mark)
 
 
-def _read(fields: dict[str, Any]) -> LinkRecord:
+def _record_from_fields(fields: dict[str, Any]) -> LinkRecord:
     if "form" not in fields:
         fields = {name: value for name, value in fields.items() if _LEGACY_UNSET_VALUES.get(name) != value}
     return msgspec.convert(fields, LinkRecord)
