@@ -50,7 +50,7 @@ from aeorsync.cluster.peers.records import (
     LinkRecord,
     LinkRemoval,
     PeerState,
-    Remover,
+    RemovalSide,
     parse_peer_settings,
 )
 from aeorsync.cluster.peers.scope import WriteRights
@@ -328,7 +328,7 @@ class Member:
         The mesh does not recreate the link until a user adds it again.
         """
         peer_id = self.links.require(node_id).record.peer_id
-        await blocking.run(self.roster.disconnected_nodes.add, peer_id, Remover.HERE)
+        await blocking.run(self.roster.disconnected_nodes.add, peer_id, RemovalSide.HERE)
         record = await self.links.remove_by_node_id(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
@@ -339,7 +339,7 @@ class Member:
 
         Returns its record; None when there was no link to that node.
         """
-        await blocking.run(self.roster.disconnected_nodes.add, node_id, Remover.THERE)
+        await blocking.run(self.roster.disconnected_nodes.add, node_id, RemovalSide.THERE)
         return await self.links.remove_by_node_id(node_id)
 
     async def trigger_sync(

@@ -27,7 +27,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import Remover
+from aeorsync.cluster.peers.records import RemovalSide
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
@@ -208,7 +208,7 @@ class Mesh:
         """Allow links again to the nodes that had removed theirs, and now have one."""
         parted = await blocking.run(self._roster.disconnected_nodes.all)
         for node_id in callers:
-            if parted.get(node_id) is Remover.THERE:
+            if parted.get(node_id) is RemovalSide.THERE:
                 await blocking.run(self._roster.disconnected_nodes.remove, node_id)
 
     # Members without a link

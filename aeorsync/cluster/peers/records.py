@@ -506,7 +506,7 @@ class LinkRemoval:
     reason: str | None = None  # why the peer could not be notified; None if it was
 
 
-class Remover(Enum):
+class RemovalSide(Enum):
     """The end of a link that removed it."""
 
     HERE = "here"
@@ -520,12 +520,12 @@ class UnlinkedNodes:
         """Store them as local records of ``repository``."""
         self._repository = repository
 
-    def all(self) -> dict[int, Remover]:
+    def all(self) -> dict[int, RemovalSide]:
         """Return who removed the link, by node id."""
         notes = _DISCONNECTED_NODES.all(self._repository)
-        return {int(node_id): Remover(who) for node_id, who in notes.items()}
+        return {int(node_id): RemovalSide(who) for node_id, who in notes.items()}
 
-    def add(self, node_id: int, remover: Remover) -> None:
+    def add(self, node_id: int, remover: RemovalSide) -> None:
         """Store that the link to a node was removed; durable on return."""
         _DISCONNECTED_NODES.at(str(node_id)).write(self._repository, remover.value)
 
