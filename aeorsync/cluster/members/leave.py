@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.members.absence import NO_CONTACT_SINCE, end_absence
-from aeorsync.cluster.peers.records import LinkStore, UnlinkedNodes
+from aeorsync.cluster.peers.records import LinkStore, DisconnectedNodes
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
@@ -40,7 +40,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     store = LinkStore(repository)
     for link in store.load_all():
         store.remove(link)
-    removed_peers = UnlinkedNodes(repository)
+    removed_peers = DisconnectedNodes(repository)
     for node_id in removed_peers.all():
         removed_peers.remove(node_id)
     for address in JOINED.all(repository):

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.peers.records import UnlinkedNodes
+from aeorsync.cluster.peers.records import DisconnectedNodes
 from aeorsync.core.replication.topology import nodes_in_same_part
 from aeorsync.errors import (
     AeorError,
@@ -70,7 +70,7 @@ class Roster:
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeMetadataStore(repository, own)
-        self.disconnected_nodes = UnlinkedNodes(repository)
+        self.disconnected_nodes = DisconnectedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())

@@ -1,7 +1,7 @@
 """The stored record of a link, the validation of its settings, and its state in the API.
 
 `LinkStore` stores the records with their pull and push positions. `parse_peer_settings` validates
-the settings in a request. `UnlinkedNodes` remembers the links that a user removed, so that the
+the settings in a request. `DisconnectedNodes` remembers the links that a user removed, so that the
 mesh does not recreate them.
 """
 
@@ -513,7 +513,7 @@ class RemovalSide(Enum):
     THERE = "there"
 
 
-class UnlinkedNodes:
+class DisconnectedNodes:
     """The nodes whose links a user removed. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:

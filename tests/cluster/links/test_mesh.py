@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore, RemovalSide, UnlinkedNodes
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore, RemovalSide, DisconnectedNodes
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -150,7 +150,7 @@ async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
         say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
         say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())
         if between == "a removed link":
-            UnlinkedNodes(ours).add(2, RemovalSide.HERE)
+            DisconnectedNodes(ours).add(2, RemovalSide.HERE)
         Members(ours).remove(3)
         async with network.member(facts=NodeFacts("me")) as member:
             await until(lambda: member.links.by_node_id(3) is None)
@@ -166,7 +166,7 @@ async def test_excluded_node_gets_no_connection_by_taking_the_address_of_a_peer(
     else:
         say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())
     if between == "a removed link":
-        UnlinkedNodes(ours).add(3, RemovalSide.HERE)
+        DisconnectedNodes(ours).add(3, RemovalSide.HERE)
     async with network.member(B, facts=ME) as member:
         await until(lambda: member.roster.facts.own.linked == (2,))
         network.peers = {B: third}
