@@ -47,7 +47,7 @@ from aeorsync.cluster.members.version_cleanup import thin_versions_periodically
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
     LinkDefaults,
-    LinkRecord,
+    PeerConnectionRecord,
     LinkRemoval,
     PeerState,
     RemovalSide,
@@ -334,7 +334,7 @@ class Member:
             raise NotFoundError(f"there is no peer {node_id}")
         return await notify_removal(self._context, record)
 
-    async def forget_peer(self, node_id: int) -> LinkRecord | None:
+    async def forget_peer(self, node_id: int) -> PeerConnectionRecord | None:
         """Remove the link to a peer that has removed its link to this node; durable on return.
 
         Returns its record; None when there was no link to that node.

@@ -35,7 +35,7 @@ from aeorsync.cluster.members.join import (
     redeem_code,
     obtain_token,
 )
-from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_peer_settings
+from aeorsync.cluster.peers.records import PeerConnectionRecord, changed_fields, parse_peer_settings
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
@@ -113,7 +113,7 @@ class Joiner:
         if self._lock.locked() or self._has_joined:
             raise BusyError("this node is already joining a cluster")
         changes = parse_peer_settings(request, SystemClock().now_ms())
-        msgspec.structs.replace(LinkRecord(id=0, address=""), **changes).check()
+        msgspec.structs.replace(PeerConnectionRecord(id=0, address=""), **changes).check()
         async with self._lock:
             try:
                 return await self._join(request, is_host=is_host)

@@ -14,7 +14,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
@@ -43,7 +43,7 @@ class Linked(NoMember):
         nobody = cast("Any", None)
         site = PeerConnectionContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
         self.links = PeerConnectionRegistry(site, self.roster, list, versionless_peers(repository))
-        self.link = PeerConnection(site, LinkRecord(id=1, address="http://edge", node_id=EDGE), nobody)
+        self.link = PeerConnection(site, PeerConnectionRecord(id=1, address="http://edge", node_id=EDGE), nobody)
         self.links.all[1] = self.link
 
     def change(self, *sync_paths: str) -> None:

@@ -15,7 +15,7 @@ from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     CursorRecord,
-    LinkRecord,
+    PeerConnectionRecord,
     LinkStore,
     PeerState,
     SyncStatus,
@@ -60,13 +60,13 @@ async def linked(
         if node == ours.head.node:
             raise ConflictError("that address leads to this node itself")
 
-    async def nowhere(_: LinkRecord) -> None:
+    async def nowhere(_: PeerConnectionRecord) -> None:
         pass
 
     site = PeerConnectionContext(
         ours, ours.head.node, FakeClock(), peer.remote, interval, lambda: 0.0, commits=commits
     )
-    record = LinkRecord(id=1, address=ADDRESS, **terms)
+    record = PeerConnectionRecord(id=1, address=ADDRESS, **terms)
     LinkStore(ours).save(record)
     link = PeerConnection(site, record, claim)
     async with beside(keep_connected(link, nowhere, versionless_peers(ours))):

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, delete, put_file
@@ -13,7 +13,7 @@ from tests.support.peer import ADDRESS, FakePeer
 
 def context(target: Repository, peer: FakePeer, **link: object) -> PeerContext:
     """The two sides of a cycle."""
-    record = LinkRecord(id=1, address=ADDRESS, node_id=peer.node_id, **link)  # type: ignore[arg-type]
+    record = PeerConnectionRecord(id=1, address=ADDRESS, node_id=peer.node_id, **link)  # type: ignore[arg-type]
     database = peer.repository.database_id
     return PeerContext(target, peer.remote(), record, target.head.node, database, 5)
 

@@ -14,7 +14,7 @@ from typing import Self, cast
 import httpx
 
 from aeorsync import AsyncClient
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
@@ -118,7 +118,7 @@ async def pull(asker: Host, server: Host) -> None:
     context = PeerContext(
         asker.repository,
         cast("PeerClient", cluster.Wire(server.repository)),
-        LinkRecord(id=server.number, address="http://peer", node_id=server.number),
+        PeerConnectionRecord(id=server.number, address="http://peer", node_id=server.number),
         None,
         server.repository.database_id,
         asker.wall.now_ms(),

@@ -36,7 +36,7 @@ from aeorsync.adapters.aeordb.states import (
     link_mark,
     union,
 )
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, Report
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.pull.plan import Problem
@@ -77,7 +77,7 @@ class AeordbContext:
     repository: Repository
     book: AeordbPeerBook
     remote: AeordbRemote
-    link: LinkRecord
+    link: PeerConnectionRecord
     node: str  # the peer's node id, as text; another id means another database
     now_ms: int  # milliseconds since the Unix epoch
     is_first: bool = False  # whether this is the first cycle of the connection

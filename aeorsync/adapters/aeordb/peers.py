@@ -61,7 +61,7 @@ from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
 from aeorsync.cluster.links.versionless import VersionlessPullRequest
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
@@ -350,7 +350,7 @@ class AeordbPullers:
     async def _puller(self, link: PeerConnection) -> AeordbPuller:
         return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
 
-    def _given(self, links: Sequence[LinkRecord]) -> PeerScope:
+    def _given(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
         return self.rights.narrow_scope(scope_of_all(links))
 
 
@@ -371,8 +371,8 @@ async def _pull_first(link: PeerConnection) -> bool:
 
 
 def _possible_aeordb_peers(
-    records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkStore
-) -> list[LinkRecord]:
+    records: Sequence[PeerConnectionRecord], book: AeordbPeerBook, links_book: LinkStore
+) -> list[PeerConnectionRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
 
     A peer with a recorded cursor has used aeorsync's protocol, so it is not an AeorDB node.
@@ -384,7 +384,7 @@ def _possible_aeordb_peers(
     ]
 
 
-def _any_resolves_to(host: str, records: Sequence[LinkRecord]) -> bool:
+def _any_resolves_to(host: str, records: Sequence[PeerConnectionRecord]) -> bool:
     """Return whether any peer's host name resolves to the given IP address. Blocking."""
     for record in records:
         name = urlsplit(record.address).hostname or ""

@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
@@ -141,7 +141,7 @@ class Voters(msgspec.Struct, frozen=True):
 
 
 def filtered_nodes(
-    members: Nodes, links: Iterable[LinkRecord], reported: Mapping[int, Filters]
+    members: Nodes, links: Iterable[PeerConnectionRecord], reported: Mapping[int, Filters]
 ) -> dict[int, tuple[PeerScope, ...]]:
     """Return `Voters.filtered`, given the filters that peers reported in acknowledgements."""
     scopes: dict[int, tuple[PeerScope, ...]] = {}
@@ -354,7 +354,7 @@ class OwnVote:
         self._votes = self._has_crashed = False
         self._pulled_from.clear()
 
-    async def acknowledge_pull(self, link: LinkRecord, report: Report) -> Taken:
+    async def acknowledge_pull(self, link: PeerConnectionRecord, report: Report) -> Taken:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
             await self.record_complete_pull(link.peer_id)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import RejectionState, Roster
-from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
+from aeorsync.cluster.peers.records import LinkDefaults, PeerConnectionRecord
 from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import Report
@@ -43,7 +43,7 @@ class PeerConnectionContext:
     rights: WriteRights = WRITES_ALL
     # Returns the acknowledgement to send after a cycle; None to send none. `Guarantees` sets this
     # callback and the next one, because they depend on the links.
-    acknowledge: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
+    acknowledge: Callable[[PeerConnectionRecord, Report], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
     # Returns the nodes that this node pulls all changes from directly; set by `PeerConnectionRegistry`.

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
+from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
@@ -59,7 +59,7 @@ class PeerConnection:
     def __init__(
         self,
         context: PeerConnectionContext,
-        record: LinkRecord,
+        record: PeerConnectionRecord,
         claim: "Callable[[PeerConnection, int], Awaitable[None]]",
     ) -> None:
         """``claim`` raises ConflictError if the responding node is not valid for this link."""
@@ -404,7 +404,7 @@ class FullPullTimer:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
-    def record_full_pull(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
+    def record_full_pull(self, record: PeerConnectionRecord, report: Report, *, is_due: bool) -> bool:
         """Record the result of a full pull; return whether the trees must be compared.
 
         A comparison is needed if the roots differ although neither changed for a whole interval

@@ -40,7 +40,7 @@ import msgspec
 
 from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.peers.sync_stats import StoppedError
 from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
@@ -91,7 +91,7 @@ class PushLoop:
         self._failures = 0
         self._due_at = 0.0
         self._knowledge_due_at = 0.0
-        self._partial_position: tuple[LinkRecord, str] | None = None
+        self._partial_position: tuple[PeerConnectionRecord, str] | None = None
         self._push_requested = asyncio.Event()
         self._waiters = ReportWaiters[Report]("cycle")
 

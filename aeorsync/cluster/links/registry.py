@@ -34,7 +34,7 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
     RESTART_FIELDS,
-    LinkRecord,
+    PeerConnectionRecord,
     LinkRemoval,
     LinkStore,
     PeerState,
@@ -209,7 +209,7 @@ class PeerConnectionRegistry:
                 changes = {**changes, **link.record.address_changes(address)}
             return await self._apply_changes(link, changes)
 
-    async def remove_by_node_id(self, node_id: int) -> LinkRecord | None:
+    async def remove_by_node_id(self, node_id: int) -> PeerConnectionRecord | None:
         """Remove a link and all that is stored for it; durable on return. Return its record."""
         async with self._lock:
             link = self.find(node_id)
@@ -241,7 +241,7 @@ class PeerConnectionRegistry:
             link.versionless is not None and was not in await self._roster.members()
         )
 
-    async def _find_peer_address(self, record: LinkRecord) -> str | None:
+    async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
         """Return the address at which the node of a link answers; see `PeerDiscovery.find`."""
         others = [link for link in self.all.values() if link.record.id != record.id]
         vacant = [one for link in others for one in link.record.others[:1]]
@@ -320,7 +320,7 @@ class PeerConnectionRegistry:
     async def _add(
         self, address: str, changes: dict[str, object], node_id: int | None
     ) -> PeerState:
-        record = LinkRecord(
+        record = PeerConnectionRecord(
             id=new_node_id(),
             address=address,
             node_id=node_id,
@@ -356,7 +356,7 @@ class PeerConnectionRegistry:
             self.discovery.remember_address(link.record.node_id, link.record.address)
         _log.info("peer connection removed", peer=link.record.address, node=link.record.peer_id)
 
-    def _create_connection(self, record: LinkRecord) -> PeerConnection:
+    def _create_connection(self, record: PeerConnectionRecord) -> PeerConnection:
         link = self.all[record.id] = PeerConnection(self._context, record, self.verify_responder)
         return link
 
@@ -370,7 +370,7 @@ class PeerConnectionRegistry:
             await self._supervisor.stop(_task_name(link))
 
 
-def _safe_address_changes(link: LinkRecord, address: str) -> dict[str, object]:
+def _safe_address_changes(link: PeerConnectionRecord, address: str) -> dict[str, object]:
     """Return the field changes for a new address; none for a downgrade from ``https``."""
     return {} if is_tls_downgrade(address, link.address) else link.address_changes(address)
 
@@ -395,7 +395,7 @@ class PeerDiscovery:
 
     The first candidates are the address that the node sent when it last connected
     (`wire.headers.CALLER_URL_HEADER`), the addresses that it publishes to all members
-    (`storage.records.node_facts`), and its previous addresses (`LinkRecord.others`). Next come the
+    (`storage.records.node_facts`), and its previous addresses (`PeerConnectionRecord.others`). Next come the
     addresses at which active peers reach it, and those that other nodes have vacated, because
     addresses get swapped and reused.
 
@@ -419,7 +419,7 @@ class PeerDiscovery:
         if len(self._observed_addresses) > _MAX_REMEMBERED_ADDRESSES:
             del self._observed_addresses[next(iter(self._observed_addresses))]
 
-    async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
+    async def find(self, link: PeerConnectionRecord, vacant: list[str]) -> str | None:
         """Return an address at which the node of a link responds; None if none is found.
 
         ``vacant`` lists the addresses at which the nodes of other links no longer respond.
@@ -528,7 +528,7 @@ async def set_remote_direction(remote: PeerClient, node_id: int, direction: str)
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(context: PeerConnectionContext, record: LinkRecord) -> LinkRemoval:
+async def notify_removal(context: PeerConnectionContext, record: PeerConnectionRecord) -> LinkRemoval:
     """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:

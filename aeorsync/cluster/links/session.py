@@ -32,7 +32,7 @@ import msgspec
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_valid_id
+from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore, is_valid_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
@@ -74,7 +74,7 @@ HONEYMOON_RETRY_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 300.0
-AddressFinder = Callable[[LinkRecord], Awaitable[str | None]]
+AddressFinder = Callable[[PeerConnectionRecord], Awaitable[str | None]]
 """Returns the address at which the node of a link answers; None if it is not known."""
 
 RELAY_WAIT_S: Final = 5.0

@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.peers.records import LinkRecord, PeerState, SyncStatus
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import (
     Availability,
     DetectorSettings,
@@ -71,7 +71,7 @@ class PeerConnectionStatus:
         self._is_trying = False
         self._reason: str | None = "paused" if is_paused else "not tried yet"
 
-    def step(self, record: LinkRecord, event: ConnectionEvent, reason: str | None = None) -> None:
+    def step(self, record: PeerConnectionRecord, event: ConnectionEvent, reason: str | None = None) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.
 
         ``reason`` says why the link is not active afterwards, or would not be if not forced.
@@ -119,7 +119,7 @@ class PeerConnectionStatus:
         """Record that this node applied a complete push from the peer, even an empty one."""
         self.offered_at = self._wall.now_ms()
 
-    def record_space_needed(self, record: LinkRecord, awaited: int, *, is_whole: bool) -> None:
+    def record_space_needed(self, record: PeerConnectionRecord, awaited: int, *, is_whole: bool) -> None:
         """Record the disk space needed for the files that a cycle skipped on a full disk.
 
         Unless the cycle began at the recorded cursor (``is_whole``), the files that earlier cycles
@@ -165,7 +165,7 @@ class PeerConnectionStatus:
             total_failures=self.cycles.total_failures + 1,
         )
 
-    def to_peer_state(self, record: LinkRecord) -> PeerState:
+    def to_peer_state(self, record: PeerConnectionRecord) -> PeerState:
         """Return status and record together, as the API shows them."""
         is_known = self.clock.samples > 0
         is_paused = self.state is ConnectionState.PAUSED
@@ -200,7 +200,7 @@ class PeerConnectionStatus:
             meshed=record.meshed,
         )
 
-    def _effective_behind_since(self, record: LinkRecord) -> int | None:
+    def _effective_behind_since(self, record: PeerConnectionRecord) -> int | None:
         if record.pulls:
             return self._adjust_for_received_pushes(self.behind_since)
         # This node pulls nothing, but without a connection it cannot push either.

@@ -29,7 +29,7 @@ from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings
 
 _LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
-"""The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
+"""The fields of each `PeerConnectionRecord`, by its id; see `LinkStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
 _FORMAT_MARKER: Final = {"form": 2}
@@ -52,7 +52,7 @@ class Direction(Enum):
     PUSH = "push"
 
 
-class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
+class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The stored record of a link."""
 
     id: int  # local id of the link; a placeholder for the peer's node id until that is known
@@ -157,7 +157,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _DEFAULT_SETTINGS: Final[dict[str, object]] = {
-    name: getattr(LinkRecord(id=0, address=""), name)
+    name: getattr(PeerConnectionRecord(id=0, address=""), name)
     for name in (
         "label",
         "sync_paths",
@@ -177,12 +177,12 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: int
     database: int  # id of the peer's database
-    sync_paths: tuple[str, ...] | None  # `LinkRecord.sync_paths` during these pulls
+    sync_paths: tuple[str, ...] | None  # `PeerConnectionRecord.sync_paths` during these pulls
     cursor: str
     synced_at: int  # in milliseconds since the Unix epoch
-    excludes: tuple[str, ...] | None = None  # `LinkRecord.effective_excludes` during these pulls
+    excludes: tuple[str, ...] | None = None  # `PeerConnectionRecord.effective_excludes` during these pulls
 
-    def can_resume(self, link: LinkRecord, database: int) -> bool:
+    def can_resume(self, link: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
@@ -202,7 +202,7 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
     receipt: str | None  # lets the peer check later that it still has this position
     pushed_at: int  # in milliseconds since the Unix epoch
 
-    def can_resume(self, link: LinkRecord, database: int) -> bool:
+    def can_resume(self, link: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next push may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
@@ -224,48 +224,48 @@ class LinkStore:
         """Store them as local records of ``repository``."""
         self._repository = repository
 
-    def load_all(self) -> list[LinkRecord]:
+    def load_all(self) -> list[PeerConnectionRecord]:
         """Return all links, oldest first."""
         notes = _LINKS.all(self._repository).values()
         return sorted(map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id))
 
-    def save(self, link: LinkRecord) -> None:
+    def save(self, link: PeerConnectionRecord) -> None:
         """Store a link; durable on return. BadRequestError if it has too many filters."""
         link.check()
         fields = {name: value for name, value in asdict(link).items() if value is not None}
         _LINKS.at(str(link.id)).write(self._repository, fields | _FORMAT_MARKER)
 
-    def remove(self, link: LinkRecord) -> None:
+    def remove(self, link: PeerConnectionRecord) -> None:
         """Remove a link and its cursors."""
         self.drop_cursor(link)
         _PUSHES.at(str(link.id)).remove(self._repository)
         _LINKS.at(str(link.id)).remove(self._repository)
 
-    def pull_position(self, link: LinkRecord) -> CursorRecord | None:
+    def pull_position(self, link: PeerConnectionRecord) -> CursorRecord | None:
         """Return how far this node has pulled from the peer; None if it never did."""
         return _CURSORS.at(str(link.id)).read(self._repository)
 
-    def save_cursor(self, link: LinkRecord, cursor: CursorRecord) -> None:
+    def save_cursor(self, link: PeerConnectionRecord, cursor: CursorRecord) -> None:
         """Store how far this node has pulled from the peer; durable on return."""
         _CURSORS.at(str(link.id)).write(self._repository, cursor)
 
-    def drop_cursor(self, link: LinkRecord) -> None:
+    def drop_cursor(self, link: PeerConnectionRecord) -> None:
         """Remove the pull cursor, so that the next pull starts over; durable on return."""
         _CURSORS.at(str(link.id)).remove(self._repository)
 
-    def push_position(self, link: LinkRecord) -> PushRecord | None:
+    def push_position(self, link: PeerConnectionRecord) -> PushRecord | None:
         """Return how far this node has pushed to the peer; None if it never did."""
         return _PUSHES.at(str(link.id)).read(self._repository)
 
-    def save_push_position(self, link: LinkRecord, mark: PushRecord) -> None:
+    def save_push_position(self, link: PeerConnectionRecord, mark: PushRecord) -> None:
         """Store how far this node has pushed to the peer; durable on return."""
         _PUSHES.at(str(link.id)).write(self._repository, mark)
 
 
-def _record_from_fields(fields: dict[str, Any]) -> LinkRecord:
+def _record_from_fields(fields: dict[str, Any]) -> PeerConnectionRecord:
     if "form" not in fields:
         fields = {name: value for name, value in fields.items() if _LEGACY_UNSET_VALUES.get(name) != value}
-    return msgspec.convert(fields, LinkRecord)
+    return msgspec.convert(fields, PeerConnectionRecord)
 
 
 class CycleProgress(msgspec.Struct, frozen=True):
@@ -427,7 +427,7 @@ class LinkDefaults:
 
 
 def parse_peer_settings(terms: PeerSettings, now_ms: int) -> dict[str, object]:
-    """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
+    """Return the fields of a `PeerConnectionRecord` that ``terms`` sets, with their values.
 
     An invalid value raises a BadRequestError that lists the allowed values.
     """
@@ -443,7 +443,7 @@ def parse_peer_settings(terms: PeerSettings, now_ms: int) -> dict[str, object]:
     }
 
 
-def changed_fields(record: LinkRecord, changes: dict[str, object]) -> dict[str, object]:
+def changed_fields(record: PeerConnectionRecord, changes: dict[str, object]) -> dict[str, object]:
     """Return the changes whose values differ from those of the record."""
     return {name: value for name, value in changes.items() if getattr(record, name) != value}
 

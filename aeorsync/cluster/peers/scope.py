@@ -36,7 +36,7 @@ from typing import Final
 import msgspec
 from blake3 import blake3
 
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Filter
@@ -93,7 +93,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
 ALL = PeerScope()
 
 
-def scope_of_links(node_id: int | None, links: Sequence[LinkRecord]) -> PeerScope:
+def scope_of_links(node_id: int | None, links: Sequence[PeerConnectionRecord]) -> PeerScope:
     """Return the paths that a node may get, given the links of this node.
 
     ``node_id`` is None if the node did not send its id.
@@ -105,7 +105,7 @@ def scope_of_links(node_id: int | None, links: Sequence[LinkRecord]) -> PeerScop
     return scope_of_all([*known, *older])
 
 
-def scope_of_all(links: Sequence[LinkRecord]) -> PeerScope:
+def scope_of_all(links: Sequence[PeerConnectionRecord]) -> PeerScope:
     """Return the paths that pass the filters of all these links."""
     included = {link.sync_paths for link in links if link.sync_paths}
     excluded = dict.fromkeys(chain.from_iterable(link.effective_excludes or () for link in links))
@@ -115,7 +115,7 @@ def scope_of_all(links: Sequence[LinkRecord]) -> PeerScope:
     return _scope((next(iter(included), None), tuple(excluded) or None))
 
 
-def passes_from(node_id: int, path: str, links: Sequence[LinkRecord]) -> bool:
+def passes_from(node_id: int, path: str, links: Sequence[PeerConnectionRecord]) -> bool:
     """Whether the filters of both ends let a path pass from a node to this one.
 
     Without a link to that node, the path may come over any link.
@@ -153,13 +153,13 @@ class WriteRights:
             return NOTHING
         return _writable(self._policies(), node_id)
 
-    def for_incoming(self, link: LinkRecord) -> LinkRecord:
+    def for_incoming(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
         return _restrict_link_to_rights(
             link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id)
         )
 
-    def for_outgoing(self, link: LinkRecord) -> LinkRecord:
+    def for_outgoing(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
         """Return a link narrowed for pushes to the peer."""
         return _restrict_link_to_rights(
             link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id)
@@ -177,7 +177,7 @@ WRITES_ALL: Final = WriteRights(0)
 
 
 @lru_cache(256)
-def _restrict_link_to_rights(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
+def _restrict_link_to_rights(link: PeerConnectionRecord, rights: Filters, others: Filters) -> PeerConnectionRecord:
     """Return a link that also has the filter ``rights``.
 
     ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving

@@ -16,7 +16,7 @@ from typing import Final, Protocol, TypeVar
 
 import msgspec
 
-from aeorsync.cluster.peers.records import CycleProgress, LinkRecord
+from aeorsync.cluster.peers.records import CycleProgress, PeerConnectionRecord
 from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError
@@ -271,7 +271,7 @@ class SyncStats:
 
     async def run_and_record(
         self,
-        link: LinkRecord,
+        link: PeerConnectionRecord,
         direction: Direction,
         cycle: Callable[[], Awaitable[R]],
         progress: Progress | None = None,
@@ -340,7 +340,7 @@ class SyncStats:
         )
 
     async def _record_failure(
-        self, link: LinkRecord, direction: Direction, rows: list[int], error: BaseException
+        self, link: PeerConnectionRecord, direction: Direction, rows: list[int], error: BaseException
     ) -> None:
         peer = link.peer_id
         sums = self._count_cycle(peer, direction, "failed")
@@ -352,7 +352,7 @@ class SyncStats:
             self.publish("syncs_failed", failed)
 
     async def _record_report(
-        self, link: LinkRecord, direction: Direction, rows: list[int], report: CycleCounts
+        self, link: PeerConnectionRecord, direction: Direction, rows: list[int], report: CycleCounts
     ) -> None:
         peer = link.peer_id
         status: Status = "success" if report.problem_summary is None else "partial"

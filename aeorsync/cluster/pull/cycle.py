@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
-from aeorsync.cluster.peers.records import CursorRecord, LinkRecord, LinkStore
+from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, LinkStore
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
@@ -127,7 +127,7 @@ class PeerContext(msgspec.Struct, frozen=True):
 
     repository: Repository
     remote: PeerClient
-    link: LinkRecord  # its node id is known
+    link: PeerConnectionRecord  # its node id is known
     # This node's id, to omit changes that the sender got from the receiver; None to include them.
     own_node_id: int | None
     database: int  # id of the peer's database

@@ -18,7 +18,7 @@ from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.remote import AeordbDiff
 from aeorsync.adapters.aeordb.states import parse_token
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.versions import Kind
 from aeorsync.runtime.clock import WallClock
@@ -30,7 +30,7 @@ from tests.support.loops import run
 from tests.support.repositories import entry_at, files, get, memory_repository, put
 
 PATHS = ("/a", "/b", "/d/c")
-LINK = LinkRecord(id=5, address="http://x")
+LINK = PeerConnectionRecord(id=5, address="http://x")
 
 
 class World:

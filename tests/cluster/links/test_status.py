@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.cluster.links.registry import PresenceWatch
 from aeorsync.cluster.links.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
@@ -19,7 +19,7 @@ from tests.support.loops import until
 from tests.support.peer import FakePeer
 from tests.tools.simulation.loop import Loop
 
-RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
+RECORD = PeerConnectionRecord(id=1, address="http://127.0.0.1:1")
 
 
 def active() -> PeerConnectionStatus:

@@ -6,7 +6,7 @@ import pytest
 from aeorsync.cluster.peers.records import (
     CursorRecord,
     Direction,
-    LinkRecord,
+    PeerConnectionRecord,
     LinkStore,
     changed_fields,
     is_valid_id,
@@ -70,7 +70,7 @@ def test_invalid_setting_error_lists_the_allowed_values(terms: PeerSettings, tol
 
 
 def test_only_differing_fields_count_as_changes() -> None:
-    record = LinkRecord(id=1, address="http://b:1", label="b")
+    record = PeerConnectionRecord(id=1, address="http://b:1", label="b")
     assert changed_fields(record, {"label": "b", "enabled": True, "excludes": ("/a",)}) == {
         "excludes": ("/a",)
     }
@@ -83,7 +83,7 @@ def test_only_differing_fields_count_as_changes() -> None:
 def test_direction_determines_pulling_and_pushing(
     direction: str, *, pulls: bool, pushes: bool
 ) -> None:
-    record = LinkRecord(id=1, address="http://b", direction=Direction(direction))
+    record = PeerConnectionRecord(id=1, address="http://b", direction=Direction(direction))
     assert (record.pulls, record.pushes) == (pulls, pushes)
 
 
@@ -97,8 +97,8 @@ def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> Non
 
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
     book = LinkStore(ours)
-    first = LinkRecord(id=9, address="http://a", added_at=1)
-    second = LinkRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
+    first = PeerConnectionRecord(id=9, address="http://a", added_at=1)
+    second = PeerConnectionRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
     book.save(second)
     book.save(first)
     assert book.load_all() == [first, second]
@@ -128,6 +128,6 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
 
 
 def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
-    link = LinkRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
+    link = PeerConnectionRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
     LinkStore(ours).save(link)
     assert LinkStore(ours).load_all() == [link]

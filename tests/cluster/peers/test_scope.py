@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from aeorsync.cluster.peers.records import CursorRecord, LinkRecord
+from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
 from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope, WriteRights, scope_of_links
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
@@ -17,9 +17,9 @@ PUBLIC = ("/public/**",)
 NOTHING = PeerScope(excludes=("/**",))
 
 
-def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None) -> LinkRecord:
+def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None) -> PeerConnectionRecord:
     terms = dict(zip(("sync_paths", "excludes"), filters, strict=False))
-    return LinkRecord(id=9, address="http://a", node_id=node_id, added_at=added_at, **terms)
+    return PeerConnectionRecord(id=9, address="http://a", node_id=node_id, added_at=added_at, **terms)
 
 
 def test_peer_scope_follows_the_filters_of_its_connection() -> None:
@@ -71,7 +71,7 @@ def rights(roles: Mapping[int, Role] | None = None) -> WriteRights:
     return WriteRights(OWN, lambda: TABLE, lambda: roles or {})
 
 
-def passing(record: LinkRecord | PeerScope) -> list[str]:
+def passing(record: PeerConnectionRecord | PeerScope) -> list[str]:
     return [path for path in ("/a/x", "/b/x", "/b/x.tmp", "/c") if record.filter.passes(path)]
 
 

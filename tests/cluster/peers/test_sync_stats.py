@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.cluster.peers import sync_stats
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.sync_stats import (
     Progress,
     StoppedError,
@@ -25,10 +25,10 @@ from tests.support.clock import FakeClock
 from tests.support.loops import run
 from tests.support.peer import ADDRESS
 
-LINK = LinkRecord(id=1, address=ADDRESS, node_id=2)
+LINK = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
 
 
-def watch(stats: SyncStats, outcome: Report | Exception, link: LinkRecord = LINK) -> CycleRow:
+def watch(stats: SyncStats, outcome: Report | Exception, link: PeerConnectionRecord = LINK) -> CycleRow:
     """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
         run(stats.run_and_record(link, "pull", AsyncMock(side_effect=[outcome])))

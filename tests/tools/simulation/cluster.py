@@ -12,7 +12,7 @@ from typing import Any, cast
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.peers.records import LinkRecord, LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.globs import Filter
@@ -278,8 +278,8 @@ class Cluster:
         return {key: sight.winner for key, sight in sights.items() if sight.is_live}
 
 
-def _link(asker: Sim, server: Sim) -> LinkRecord:
-    return LinkRecord(id=server.id, address="http://peer", node_id=server.id, **asker.terms)
+def _link(asker: Sim, server: Sim) -> PeerConnectionRecord:
+    return PeerConnectionRecord(id=server.id, address="http://peer", node_id=server.id, **asker.terms)
 
 
 def _stored(node: Sim) -> list[tuple[bytes, bytes]]:

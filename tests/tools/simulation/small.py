@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 import msgspec
 
 from aeorsync.cluster.links.loops import repair_or_relist
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.push import PushPolicy, run_push
 from aeorsync.core.versions import Content, Vector, Version
@@ -206,7 +206,7 @@ class Small:
     def context(self, asker: Node, server: Node, wire: Wire, *, tells_echo: bool) -> PeerContext:
         """The two sides of a cycle."""
         paths, excludes = asker.filters.get(server.id, EVERYTHING)
-        record = LinkRecord(
+        record = PeerConnectionRecord(
             id=server.id,
             address=wire.address,
             node_id=server.id,
