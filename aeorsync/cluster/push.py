@@ -36,7 +36,7 @@ from aeorsync.cluster.feed import (
     entry_frames,
     read_page,
 )
-from aeorsync.cluster.peers.records import LinkStore, PushRecord
+from aeorsync.cluster.peers.records import PeerConnectionStore, PushRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
@@ -122,7 +122,7 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await blocking.run(LinkStore(context.repository).push_position, context.link)
+    mark = await blocking.run(PeerConnectionStore(context.repository).push_position, context.link)
     if mark is not None and not mark.can_resume(context.link, context.database):
         mark = None
     push = _PushCycle(context, mark, ahead, is_asked_for=is_asked_for)
@@ -388,7 +388,7 @@ def _save_push_position(context: PeerContext, reply: OfferReply, cursor: Cursor)
         receipt=reply.receipt,
         pushed_at=context.now_ms,
     )
-    LinkStore(context.repository).save_push_position(context.link, mark)
+    PeerConnectionStore(context.repository).save_push_position(context.link, mark)
 
 
 class PushPolicy(msgspec.Struct, frozen=True):

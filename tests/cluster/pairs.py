@@ -16,7 +16,7 @@ from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     CursorRecord,
     PeerConnectionRecord,
-    LinkStore,
+    PeerConnectionStore,
     PeerState,
     SyncStatus,
 )
@@ -67,7 +67,7 @@ async def linked(
         ours, ours.head.node, FakeClock(), peer.remote, interval, lambda: 0.0, commits=commits
     )
     record = PeerConnectionRecord(id=1, address=ADDRESS, **terms)
-    LinkStore(ours).save(record)
+    PeerConnectionStore(ours).save(record)
     link = PeerConnection(site, record, claim)
     async with beside(keep_connected(link, nowhere, versionless_peers(ours))):
         yield link
@@ -143,7 +143,7 @@ def state(member: Member) -> PeerState:
 
 def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
     """Return the saved cursor for the peer."""
-    return LinkStore(ours).pull_position(context(ours, peer).link)
+    return PeerConnectionStore(ours).pull_position(context(ours, peer).link)
 
 
 def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.cluster import on_demand
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import registry, session
-from aeorsync.cluster.peers.records import Direction, LinkStore
+from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.node_facts import NodeFacts
@@ -86,7 +86,7 @@ async def test_adding_a_peer_again_changes_only_the_given_settings(
         assert (again.enabled, again.state, again.reason) == (False, "disconnected", "paused")
         await add(member, B, enabled=True, label="east", sync_paths=["/b/**"])
         assert (state(member).label, state(member).sync_paths) == ("east", ("/b/**",))
-    [record] = LinkStore(ours).load_all()
+    [record] = PeerConnectionStore(ours).load_all()
     assert (record.label, record.sync_paths) == ("east", ("/b/**",))
 
 
@@ -169,7 +169,7 @@ async def test_changing_filters_or_limits_does_not_reconnect(
         assert (changed.label, changed.sync_paths, changed.bandwidth_limit) == ("b", None, 9999)
         await arrived(ours, "/q/b")
         assert peer.listeners == [stream]
-    [record] = LinkStore(ours).load_all()
+    [record] = PeerConnectionStore(ours).load_all()
     assert (record.label, record.bandwidth_limit) == ("b", 9999)
 
 
@@ -179,7 +179,7 @@ async def test_one_invalid_setting_rejects_the_whole_change(
     async with network.member(B) as member:
         with pytest.raises(BadRequestError):
             await member.change_peer(2, PeerSettings(label="new", direction="sideways"))
-        assert state(member).label is LinkStore(ours).load_all()[0].label is None
+        assert state(member).label is PeerConnectionStore(ours).load_all()[0].label is None
 
 
 async def test_paused_connection_transfers_nothing_and_stays_paused_after_restart(
@@ -229,7 +229,7 @@ async def test_removed_peer_is_notified_and_forgotten(
         assert peer.said("/sync/leave") == [{"node_id": 1, "told": 2}]
         with pytest.raises(NotFoundError):
             await member.remove_peer(2)
-        assert member.peers() == peer.listeners == LinkStore(ours).load_all() == []
+        assert member.peers() == peer.listeners == PeerConnectionStore(ours).load_all() == []
         assert ours.notes("cursors") == {}
         await add(member, B)
     assert [body.get("cursor") for body in peer.said("/sync/diff")].count(None) == 2
@@ -258,7 +258,7 @@ async def test_notified_peer_removes_its_link_without_notifying_anyone(
     async with network.member(B) as member:
         assert (await member.forget_peer(2)).address == B
         assert await member.forget_peer(2) is None
-        assert member.peers() == peer.asked("/sync/leave") == LinkStore(ours).load_all() == []
+        assert member.peers() == peer.asked("/sync/leave") == PeerConnectionStore(ours).load_all() == []
 
 
 # Triggers

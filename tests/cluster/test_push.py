@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from aeorsync.cluster import feed, push
-from aeorsync.cluster.peers.records import LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.cluster.push import PushPolicy, PushReport, run_push
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
@@ -44,7 +44,7 @@ def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> P
 
 
 def is_recorded(ours: Repository, peer: FakePeer) -> bool:
-    return LinkStore(ours).push_position(context(ours, peer).link) is not None
+    return PeerConnectionStore(ours).push_position(context(ours, peer).link) is not None
 
 
 def test_push_sends_all_pages_and_the_next_push_needs_one_request(
@@ -341,7 +341,7 @@ def test_push_and_pull_converge_after_any_history(
                 case "pull":
                     cycle(ours, peer)
                 case "forget":
-                    LinkStore(ours).remove(context(ours, peer).link)
+                    PeerConnectionStore(ours).remove(context(ours, peer).link)
                 case (here, operation):
                     perform(ours if here else theirs, operation)
         assert not pushed(ours, peer).is_partial

@@ -61,7 +61,7 @@ from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
 from aeorsync.cluster.links.versionless import VersionlessPullRequest
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
@@ -187,7 +187,7 @@ class AeordbPeers:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         refuse_shared(self._repository.store)
         since = request.since
-        pullers = AeordbPullers(links, rights, self._book, LinkStore(self._repository))
+        pullers = AeordbPullers(links, rights, self._book, PeerConnectionStore(self._repository))
         puller = await pullers.find(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.given)
         if not puller.is_ready:
@@ -318,7 +318,7 @@ class AeordbPullers:
     links: Mapping[int, PeerConnection]
     rights: WriteRights
     book: AeordbPeerBook
-    links_book: LinkStore
+    links_book: PeerConnectionStore
 
     async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
@@ -371,7 +371,7 @@ async def _pull_first(link: PeerConnection) -> bool:
 
 
 def _possible_aeordb_peers(
-    records: Sequence[PeerConnectionRecord], book: AeordbPeerBook, links_book: LinkStore
+    records: Sequence[PeerConnectionRecord], book: AeordbPeerBook, links_book: PeerConnectionStore
 ) -> list[PeerConnectionRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
 

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore, PeerState
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
@@ -82,7 +82,7 @@ class PeerConnection:
         self.context = context
         self.throttle = Throttle(self._bandwidth_limit * 1000)
         self._claim = claim
-        self._store = LinkStore(context.repository)
+        self._store = PeerConnectionStore(context.repository)
         self._partial_cursor: str | None = None
         self._is_stopped = False
         self._retry_requested = asyncio.Event()

@@ -36,7 +36,7 @@ from aeorsync.cluster.peers.records import (
     RESTART_FIELDS,
     PeerConnectionRecord,
     LinkRemoval,
-    LinkStore,
+    PeerConnectionStore,
     PeerState,
     changed_fields,
     is_valid_id,
@@ -89,7 +89,7 @@ class PeerConnectionRegistry:
         context.direct_sources = self.direct_sources
         self._roster = roster
         self._versionless = versionless
-        self._store = LinkStore(context.repository)
+        self._store = PeerConnectionStore(context.repository)
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
         self._unexpected_responders: dict[str, int] = {}

@@ -32,7 +32,7 @@ import msgspec
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore, is_valid_id
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
@@ -106,7 +106,7 @@ _log = get_logger(__name__)
 
 async def keep_connected(link: PeerConnection, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
-    mark = await blocking.run(LinkStore(link.context.repository).pull_position, link.record)
+    mark = await blocking.run(PeerConnectionStore(link.context.repository).pull_position, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.record_connection_attempt()

@@ -52,7 +52,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from aeorsync.cluster.members.tombstones import scan_interval_s
-from aeorsync.cluster.peers.records import LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
@@ -352,7 +352,7 @@ class MissedDeletionGuard:
 
     def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
-        return self._other_members() if LinkStore(self._repository).load_all() else frozenset()
+        return self._other_members() if PeerConnectionStore(self._repository).load_all() else frozenset()
 
     def _other_members(self) -> frozenset[int]:
         members = Members(self._repository).all().values()

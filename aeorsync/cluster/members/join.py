@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from aeorsync.cluster.peers.records import LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import api_keys
 from aeorsync.core.auth.codes import InvitationCode, looks_like_code
@@ -258,7 +258,7 @@ def count_cluster_contents(repository: Repository) -> ClusterContents:
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
-        linked=tuple(link.address for link in LinkStore(repository).load_all()),
+        linked=tuple(link.address for link in PeerConnectionStore(repository).load_all()),
     )
 
 

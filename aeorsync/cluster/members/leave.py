@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.members.absence import NO_CONTACT_SINCE, end_absence
-from aeorsync.cluster.peers.records import LinkStore, DisconnectedNodes
+from aeorsync.cluster.peers.records import PeerConnectionStore, DisconnectedNodes
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
@@ -37,7 +37,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     """
     folder.remove_granted_join()
     key = replace_key_on_leave(folder, repository)
-    store = LinkStore(repository)
+    store = PeerConnectionStore(repository)
     for link in store.load_all():
         store.remove(link)
     removed_peers = DisconnectedNodes(repository)

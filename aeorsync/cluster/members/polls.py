@@ -29,7 +29,7 @@ from typing import Final, TypeVar
 import msgspec
 from blake3 import blake3
 
-from aeorsync.cluster.peers.records import LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import DECODE_ERRORS
@@ -139,7 +139,7 @@ class TombstonePolls:
         """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
             link.node_id
-            for link in LinkStore(self._repository).load_all()
+            for link in PeerConnectionStore(self._repository).load_all()
             if link.node_id
             and link.has_local_filter
             and not (link.given_paths or link.given_excludes)

@@ -1,6 +1,6 @@
 """The stored record of a link, the validation of its settings, and its state in the API.
 
-`LinkStore` stores the records with their pull and push positions. `parse_peer_settings` validates
+`PeerConnectionStore` stores the records with their pull and push positions. `parse_peer_settings` validates
 the settings in a request. `DisconnectedNodes` remembers the links that a user removed, so that the
 mesh does not recreate them.
 """
@@ -29,7 +29,7 @@ from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings
 
 _LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
-"""The fields of each `PeerConnectionRecord`, by its id; see `LinkStore.save`."""
+"""The fields of each `PeerConnectionRecord`, by its id; see `PeerConnectionStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
 _FORMAT_MARKER: Final = {"form": 2}
@@ -217,7 +217,7 @@ _CURSORS: Final = Notes("cursors", msgpack_encoding(CursorRecord))
 _PUSHES: Final = Notes("pushes", msgpack_encoding(PushRecord))
 
 
-class LinkStore:
+class PeerConnectionStore:
     """Stores the links of this node and their cursors. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:

@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
-from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, LinkStore
+from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
@@ -301,7 +301,7 @@ def save_cursor(context: PeerContext, cursor: str) -> None:
         cursor=cursor,
         synced_at=context.now_ms,
     )
-    LinkStore(context.repository).save_cursor(context.link, recorded)
+    PeerConnectionStore(context.repository).save_cursor(context.link, recorded)
     context.state.recorded = recorded
 
 
@@ -309,7 +309,7 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
     recorded = context.state.recorded
     if recorded is None:
-        recorded = await blocking.run(LinkStore(context.repository).pull_position, context.link)
+        recorded = await blocking.run(PeerConnectionStore(context.repository).pull_position, context.link)
         context.state.recorded = recorded
     return (
         recorded.cursor

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import PeerConnection
-from aeorsync.cluster.peers.records import Direction, LinkDefaults, LinkStore
+from aeorsync.cluster.peers.records import Direction, LinkDefaults, PeerConnectionStore
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
@@ -53,7 +53,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
         assert abs(told.clock_offset_ms) < 10_000
         assert status(link).total_syncs >= 1
     assert peer.said("/sync/wake") == [{"node_id": 1}]
-    assert LinkStore(ours).load_all()[0].node_id == 2
+    assert PeerConnectionStore(ours).load_all()[0].node_id == 2
     peer.down = True
     async with linked(ours, peer) as link:
         await until(lambda: status(link).total_failures)
@@ -165,7 +165,7 @@ async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
         await asyncio.sleep(0.03)
         assert peer.asked("/sync/diff") == []
         await link.update_record(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
-        assert LinkStore(ours).load_all() == [link.record]
+        assert PeerConnectionStore(ours).load_all() == [link.record]
         await arrived(ours, "/a")
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore, RemovalSide, DisconnectedNodes
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, RemovalSide, DisconnectedNodes
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -129,7 +129,7 @@ async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
     ours: Repository, network: Network
 ) -> None:
     Members(ours).write([5, 6])
-    LinkStore(ours).save(PeerConnectionRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
+    PeerConnectionStore(ours).save(PeerConnectionRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
     async with network.member(B, facts=ME) as member:
         await looked(ours, network)
         say(ours, 5, linked=(1, 6))
@@ -146,7 +146,7 @@ async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
     with closing(memory_repository(node=5)) as network.ours:
         ours = network.ours
         Members(ours).write([2, 3, 5])
-        LinkStore(ours).save(PeerConnectionRecord(id=3, address=C, node_id=3))
+        PeerConnectionStore(ours).save(PeerConnectionRecord(id=3, address=C, node_id=3))
         say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
         say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())
         if between == "a removed link":

@@ -5,7 +5,7 @@ import pytest
 
 from aeorsync.cluster.links.registry import ABANDONED_AFTER_MS
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkStore, PeerState
+from aeorsync.cluster.peers.records import PeerConnectionStore, PeerState
 from aeorsync.errors import ConflictError
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
@@ -58,7 +58,7 @@ async def test_address_added_while_offline_merges_with_the_peer_that_responds(
         network.peers, peer.down = {NEW: peer}, False
         await until(lambda: len(member.peers()) == 1 and is_at(member, 2, NEW))
         assert (state(member).label, state(member).bandwidth_limit) == ("b", 9)
-    assert [link.address for link in LinkStore(ours).load_all()] == [NEW]
+    assert [link.address for link in PeerConnectionStore(ours).load_all()] == [NEW]
 
 
 async def test_peers_that_swap_addresses_keep_their_own_settings(

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.cluster.members import absence
 from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, RELIABLE_PEER_WAIT_S, MissedDeletionGuard, MissedDeletions
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError, UnavailableError
@@ -32,7 +32,7 @@ class Returning:
         self.repository = memory_repository(7, self.clock)
         self.answers: list[MissedDeletions] = []
         Members(self.repository).write([7, 8, 9])
-        LinkStore(self.repository).save(PeerConnectionRecord(id=8, address="http://8"))
+        PeerConnectionStore(self.repository).save(PeerConnectionRecord(id=8, address="http://8"))
         put(self.repository, "/x", b"x")
 
     async def start(self, after_days: int = 40) -> MissedDeletionGuard:
@@ -70,7 +70,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
 
 async def test_no_check_is_needed_within_the_retention_or_without_peers(node: Returning) -> None:
     assert (await node.start(after_days=29)).may_sync
-    book = LinkStore(node.repository)
+    book = PeerConnectionStore(node.repository)
     book.remove(book.load_all()[0])
     assert (await node.start()).may_sync
 

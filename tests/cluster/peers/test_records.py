@@ -7,7 +7,7 @@ from aeorsync.cluster.peers.records import (
     CursorRecord,
     Direction,
     PeerConnectionRecord,
-    LinkStore,
+    PeerConnectionStore,
     changed_fields,
     is_valid_id,
     parse_filters,
@@ -96,7 +96,7 @@ def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> Non
 
 
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
-    book = LinkStore(ours)
+    book = PeerConnectionStore(ours)
     first = PeerConnectionRecord(id=9, address="http://a", added_at=1)
     second = PeerConnectionRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
     book.save(second)
@@ -117,7 +117,7 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
 def test_old_record_keeps_only_non_default_values_as_overrides(
     ours: Repository,
 ) -> None:
-    book = LinkStore(ours)
+    book = PeerConnectionStore(ours)
     plain = {"id": 1, "address": "http://a", "compression": "zstd", "bandwidth_limit": 0}
     changed = {**plain, "id": 2, "compression": "gzip", "bandwidth_limit": 500}
     for record in (plain, changed):
@@ -129,5 +129,5 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
 
 def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
     link = PeerConnectionRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
-    LinkStore(ours).save(link)
-    assert LinkStore(ours).load_all() == [link]
+    PeerConnectionStore(ours).save(link)
+    assert PeerConnectionStore(ours).load_all() == [link]

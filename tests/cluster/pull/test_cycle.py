@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.peers.records import LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.versions import Entry, encode_entry
@@ -26,7 +26,7 @@ WANTED = {f"/d{i % 2}/f{i:02}": noise(i + 1, i) for i in range(23)}
 
 
 def forget_cursor(ours: Repository, peer: FakePeer) -> None:
-    LinkStore(ours).remove(context(ours, peer).link)
+    PeerConnectionStore(ours).remove(context(ours, peer).link)
 
 
 def test_everything_a_peer_has_arrives_page_by_page(

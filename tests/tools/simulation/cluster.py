@@ -12,7 +12,7 @@ from typing import Any, cast
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.peers.records import PeerConnectionRecord, LinkStore
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.globs import Filter
@@ -174,7 +174,7 @@ class Cluster:
         node.terms = terms
         for other in self.nodes:
             if other is not node:
-                LinkStore(node.repository).save(_link(node, other))
+                PeerConnectionStore(node.repository).save(_link(node, other))
 
     def remove(self, node: Sim, other: Sim) -> None:
         if node is not other and other.id in node.members.all():
