@@ -46,7 +46,7 @@ from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollect
 from aeorsync.cluster.members.version_cleanup import thin_versions_periodically
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
-    LinkDefaults,
+    PeerConnectionDefaults,
     PeerConnectionRecord,
     LinkRemoval,
     PeerState,
@@ -82,7 +82,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 
 NO_PEER_SETTINGS: Final = PeerSettings()
-DEFAULTS: Final = LinkDefaults()
+DEFAULTS: Final = PeerConnectionDefaults()
 _log = get_logger(__name__)
 
 
@@ -105,7 +105,7 @@ class Member:
         dial: Dial = dial,
         jitter: Callable[[], float] = randomness.fraction,
         stats: SyncStats | None = None,
-        defaults: LinkDefaults = DEFAULTS,
+        defaults: PeerConnectionDefaults = DEFAULTS,
         role: RoleSettings = NO_ROLE_SETTINGS,
         terms: ConsistencySettings = EVENTUAL,
     ) -> None:

@@ -38,7 +38,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.join import dialer
-from aeorsync.cluster.peers.records import LinkDefaults
+from aeorsync.cluster.peers.records import PeerConnectionDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.errors import AeorError, CorruptError, StartupError
@@ -242,7 +242,7 @@ async def _start(
         commits=bus,
         grave_retention_s=settings.grave_retention,
         dial=dialer(tls.trust),
-        defaults=LinkDefaults(
+        defaults=PeerConnectionDefaults(
             settings.compression,
             settings.bandwidth_limit,
             settings.auto_sync,

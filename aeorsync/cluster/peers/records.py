@@ -412,7 +412,7 @@ def is_valid_id(number: int) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class LinkDefaults:
+class PeerConnectionDefaults:
     """The node settings that apply to all links."""
 
     # The compression of a peer's responses, unless its link sets one.

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import PeerConnection
-from aeorsync.cluster.peers.records import Direction, LinkDefaults, PeerConnectionStore
+from aeorsync.cluster.peers.records import Direction, PeerConnectionDefaults, PeerConnectionStore
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
@@ -209,7 +209,7 @@ async def test_failed_system_record_is_retried_even_with_auto_sync_off(
     Revocations(peer.repository).add([7])
     whole, peer.chunk = peer.chunk, lambda _: None
     async with linked(ours, peer, interval=0.01) as link:
-        link.context.defaults = LinkDefaults(auto_sync=False)
+        link.context.defaults = PeerConnectionDefaults(auto_sync=False)
         await until(lambda: peer.asked("/sync/chunks") and peer.count("/sync/diff") > 1)
         peer.chunk = whole
         revocations = Revocations(ours)

@@ -12,7 +12,7 @@ from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node as Answering
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkDefaults
+from aeorsync.cluster.peers.records import PeerConnectionDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
@@ -83,7 +83,7 @@ class Live:
             dial=self._dial,
             jitter=randomness.fraction,
             stats=tally,
-            defaults=LinkDefaults(detector=DETECTOR),
+            defaults=PeerConnectionDefaults(detector=DETECTOR),
         )
         accounts = Accounts(node.repository)
         files = FileServices(node.repository, accounts, KEY, wall)
