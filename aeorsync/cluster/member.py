@@ -48,7 +48,7 @@ from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all,
 from aeorsync.cluster.peers.records import (
     PeerConnectionDefaults,
     PeerConnectionRecord,
-    LinkRemoval,
+    PeerConnectionRemoval,
     PeerState,
     RemovalSide,
     parse_peer_settings,
@@ -322,7 +322,7 @@ class Member:
             await self.absence.record_peer_contact()
         return peer
 
-    async def remove_peer(self, node_id: int) -> LinkRemoval:
+    async def remove_peer(self, node_id: int) -> PeerConnectionRemoval:
         """Remove the link to a peer, then ask the peer to do the same, within `LEAVE_S`.
 
         The mesh does not recreate the link until a user adds it again.

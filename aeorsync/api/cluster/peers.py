@@ -26,7 +26,7 @@ from aeorsync.api.web.endpoint import (
     json_response,
 )
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.peers.records import LinkRemoval, PeerState
+from aeorsync.cluster.peers.records import PeerConnectionRemoval, PeerState
 from aeorsync.core.addresses import parse_address, replace_host
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import (
@@ -155,7 +155,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
 )
 async def remove_peer(call: Call) -> Json[RemovedReply]:
     """Remove a peer connection, on both ends if the peer is reachable."""
-    removal: LinkRemoval = await call.node.member.remove_peer(_peer_id(call))
+    removal: PeerConnectionRemoval = await call.node.member.remove_peer(_peer_id(call))
     return json_response(
         RemovedReply(
             removed=True,

@@ -35,7 +35,7 @@ from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
     RESTART_FIELDS,
     PeerConnectionRecord,
-    LinkRemoval,
+    PeerConnectionRemoval,
     PeerConnectionStore,
     PeerState,
     changed_fields,
@@ -528,7 +528,7 @@ async def set_remote_direction(remote: PeerClient, node_id: int, direction: str)
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(context: PeerConnectionContext, record: PeerConnectionRecord) -> LinkRemoval:
+async def notify_removal(context: PeerConnectionContext, record: PeerConnectionRecord) -> PeerConnectionRemoval:
     """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:
@@ -538,10 +538,10 @@ async def notify_removal(context: PeerConnectionContext, record: PeerConnectionR
         _log.warning(
             "peer could not be notified of the removal", peer=record.address, why=error.message
         )
-        return LinkRemoval(record.peer_id, peer_told=False, reason=error.message)
+        return PeerConnectionRemoval(record.peer_id, peer_told=False, reason=error.message)
     finally:
         await remote.close()
-    return LinkRemoval(record.peer_id, peer_told=True)
+    return PeerConnectionRemoval(record.peer_id, peer_told=True)
 
 
 class PresenceWatch:

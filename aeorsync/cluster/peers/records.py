@@ -498,7 +498,7 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class LinkRemoval:
+class PeerConnectionRemoval:
     """The result of removing a link."""
 
     node_id: int

@@ -13,7 +13,7 @@ from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import (
     Direction,
-    LinkRemoval,
+    PeerConnectionRemoval,
     PeerState,
     SyncStatus,
     parse_peer_settings,
@@ -80,10 +80,10 @@ class FakeMember:
             raise NotFoundError("no such peer")
         return self.links[node_id]
 
-    async def remove_peer(self, node_id: int) -> LinkRemoval:
+    async def remove_peer(self, node_id: int) -> PeerConnectionRemoval:
         if self.links.pop(node_id, None) is None:
             raise NotFoundError("no such peer")
-        return LinkRemoval(node_id, peer_told=False, reason="it is down")
+        return PeerConnectionRemoval(node_id, peer_told=False, reason="it is down")
 
     async def forget_peer(self, node_id: int) -> PeerState | None:
         return self.links.pop(node_id, None)
