@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.inline import INLINE_FILE_LIMIT
-from aeorsync.cluster.peers.scope import ALL, PeerScope
+from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key
@@ -70,7 +70,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     reader_id: int = 0
     includes_tombstones: bool = False  # whether a listing includes tombstones
     access: Access = EVERYTHING  # the permissions of the reader's API key
-    peer_scope: PeerScope = ALL  # the paths that this node's filters allow for the reader
+    peer_scope: PeerScope = ALL_PATHS  # the paths that this node's filters allow for the reader
 
     @property
     def effective_access(self) -> Access:
@@ -299,7 +299,7 @@ def batch_senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:
 
 
 def has_relevant_changes(
-    batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL
+    batch: Batch[Committed], reader_id: int, peer_scope: PeerScope = ALL_PATHS
 ) -> bool:
     """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(

@@ -42,7 +42,7 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope
+from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -120,7 +120,7 @@ class NoLinks:
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the full scope, since no peer has announced one."""
         del node_id
-        return ALL
+        return ALL_PATHS
 
     def note_call(self, node_id: int) -> None:
         """Do nothing, since there are no peers."""

@@ -16,7 +16,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.cluster.peers.scope import ALL, PeerScope
+from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
@@ -150,7 +150,7 @@ def note_pull(call: Call) -> None:
 def scope_of_caller(call: Call) -> PeerScope:
     """Return the paths that the calling node receives. Other callers receive all paths."""
     if not (call.caller.is_peer and call.is_from_node):
-        return ALL
+        return ALL_PATHS
     return call.node.member.links.scope_for(caller_node_id(call.request.scope))
 
 

@@ -20,7 +20,7 @@ import msgspec
 from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.peers.scope import ALL, PeerScope
+from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied
@@ -63,7 +63,7 @@ class Voters(msgspec.Struct, frozen=True):
     # Whether this node has just joined, so that its own copy does not count yet.
     is_joining: bool = False
     # The paths that this node may write; peers reject its changes elsewhere.
-    writable: PeerScope = ALL
+    writable: PeerScope = ALL_PATHS
     # The placement of content on nodes; None if no folder limits its copies.
     placement: Placement | None = None
 

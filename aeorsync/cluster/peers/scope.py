@@ -90,7 +90,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
         return blake3(globs).hexdigest()[:_MARK_DIGITS]
 
 
-ALL = PeerScope()
+ALL_PATHS = PeerScope()
 
 
 def scope_of_links(node_id: int | None, links: Sequence[PeerConnectionRecord]) -> PeerScope:

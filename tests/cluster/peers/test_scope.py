@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope, WriteRights, scope_of_links
+from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope, WriteRights, scope_of_links
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import Policy, PolicyTable
@@ -25,13 +25,13 @@ def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | Non
 def test_peer_scope_follows_the_filters_of_its_connection() -> None:
     links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
     given = [scope_of_links(node, links) for node in (1, 2, 3, 4, None)]
-    assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL, ALL, ALL]
+    assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL_PATHS, ALL_PATHS, ALL_PATHS]
 
 
 def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
     links = [link(None, 5, PUBLIC), link(1, 4), link(2, 6)]
     given = [scope_of_links(node, links) for node in (1, 2, 3, None)]
-    assert given == [ALL, *[PeerScope(PUBLIC)] * 3]
+    assert given == [ALL_PATHS, *[PeerScope(PUBLIC)] * 3]
 
 
 @pytest.mark.parametrize(
@@ -54,9 +54,9 @@ def test_scope_filter_and_access_rules_agree() -> None:
     for path in ("/public/x", "/public/x.tmp", "/a", "/a/b", "/b", "/", "/public"):
         assert given.access.may(path, Op.READ) is given.filter.passes(path)
     assert PeerScope(excludes=("/a",)).access.may("/b", Op.READ)
-    assert ALL.access.is_unrestricted
+    assert ALL_PATHS.access.is_unrestricted
     assert (
-        len({ALL.fingerprint, given.fingerprint, PeerScope(PUBLIC).fingerprint, PeerScope(excludes=PUBLIC).fingerprint}) == 4
+        len({ALL_PATHS.fingerprint, given.fingerprint, PeerScope(PUBLIC).fingerprint, PeerScope(excludes=PUBLIC).fingerprint}) == 4
     )
 
 
@@ -87,7 +87,7 @@ def test_incoming_changes_are_limited_by_write_rights_and_filters() -> None:
 
 
 def test_paths_this_node_may_not_write_are_sent_to_no_peer() -> None:
-    for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
+    for scope in (ALL_PATHS, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().narrow_scope(scope)
         assert (passing(given), given.original_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
     assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
