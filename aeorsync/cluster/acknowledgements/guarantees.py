@@ -19,7 +19,7 @@ from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWrit
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
+from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied, parse_level, strictest
 from aeorsync.core.replication.failure_detector import Availability
@@ -198,7 +198,7 @@ class ConsistencyGuarantees:
         ``run`` is 0 if the peer sent no run id.
         """
         records = [link.record for link in self._links().values()]
-        scope = self._rights.narrow_scope(scope_of_links(node_id, records))
+        scope = self._rights.narrow_scope(scope_for_node(node_id, records))
         if self.positions.acknowledges_lost_changes(taken, scope.fingerprint):
             await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.fingerprint)

@@ -41,7 +41,7 @@ from aeorsync.cluster.peers.records import (
     changed_fields,
     is_valid_id,
 )
-from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
+from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
 from aeorsync.core.replication.failure_detector import Availability
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
@@ -138,7 +138,7 @@ class PeerConnectionRegistry:
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
         links = [link.record for link in self.all.values()]
-        return self._context.rights.narrow_scope(scope_of_links(node_id, links))
+        return self._context.rights.narrow_scope(scope_for_node(node_id, links))
 
     async def record_peer_filters(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""

@@ -93,7 +93,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
 ALL_PATHS = PeerScope()
 
 
-def scope_of_links(node_id: int | None, links: Sequence[PeerConnectionRecord]) -> PeerScope:
+def scope_for_node(node_id: int | None, links: Sequence[PeerConnectionRecord]) -> PeerScope:
     """Return the paths that a node may get, given the links of this node.
 
     ``node_id`` is None if the node did not send its id.

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope, WriteRights, scope_of_links
+from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope, WriteRights, scope_for_node
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import Policy, PolicyTable
@@ -24,13 +24,13 @@ def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | Non
 
 def test_peer_scope_follows_the_filters_of_its_connection() -> None:
     links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
-    given = [scope_of_links(node, links) for node in (1, 2, 3, 4, None)]
+    given = [scope_for_node(node, links) for node in (1, 2, 3, 4, None)]
     assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL_PATHS, ALL_PATHS, ALL_PATHS]
 
 
 def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
     links = [link(None, 5, PUBLIC), link(1, 4), link(2, 6)]
-    given = [scope_of_links(node, links) for node in (1, 2, 3, None)]
+    given = [scope_for_node(node, links) for node in (1, 2, 3, None)]
     assert given == [ALL_PATHS, *[PeerScope(PUBLIC)] * 3]
 
 
@@ -46,7 +46,7 @@ def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
 def test_ambiguous_peer_gets_the_intersection_of_the_filters(
     filters: list[Filters], given: PeerScope
 ) -> None:
-    assert scope_of_links(None, [link(None, 0, *one) for one in filters]) == given
+    assert scope_for_node(None, [link(None, 0, *one) for one in filters]) == given
 
 
 def test_scope_filter_and_access_rules_agree() -> None:
