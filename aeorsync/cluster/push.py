@@ -37,7 +37,7 @@ from aeorsync.cluster.feed import (
     read_page,
 )
 from aeorsync.cluster.peers.records import PeerConnectionStore, PushRecord
-from aeorsync.cluster.peers.scope import scope_of_all
+from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
@@ -170,7 +170,7 @@ class _PushCycle:
         begin = ahead or (None if mark is None else mark.cursor)
         self.cursor = None if begin is None else parse_cursor(begin)  # where the next page begins
         self.reader_filter = ReaderFilter(
-            peer_scope=scope_of_all([context.link]),
+            peer_scope=intersect_scopes([context.link]),
             shows_system=True,
             reader_id=0 if context.own_node_id is None else context.link.peer_id,
             includes_tombstones=True,

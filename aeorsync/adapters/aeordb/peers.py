@@ -62,7 +62,7 @@ from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
 from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
-from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
+from aeorsync.cluster.peers.scope import PeerScope, WriteRights, intersect_scopes
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
@@ -351,7 +351,7 @@ class AeordbPullers:
         return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
 
     def _given(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
-        return self.rights.narrow_scope(scope_of_all(links))
+        return self.rights.narrow_scope(intersect_scopes(links))
 
 
 async def _pull_first(link: PeerConnection) -> bool:

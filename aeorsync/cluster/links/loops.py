@@ -41,7 +41,7 @@ import msgspec
 from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.peers.scope import scope_of_all
+from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.peers.sync_stats import StoppedError
 from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
 from aeorsync.cluster.push import PushReport, run_push
@@ -144,7 +144,7 @@ class PushLoop:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
             link = make_context().link
-            if has_relevant_changes(batch, link.peer_id, scope_of_all([link])):
+            if has_relevant_changes(batch, link.peer_id, intersect_scopes([link])):
                 self._push_requested.set()
 
     async def _schedule_pushes(self, make_context: ContextFactory) -> None:

@@ -102,10 +102,10 @@ def scope_for_node(node_id: int | None, links: Sequence[PeerConnectionRecord]) -
     since = min((link.added_at for link in known), default=None)
     unanswered = [link for link in links if link.node_id is None]
     older = [link for link in unanswered if since is None or link.added_at <= since]
-    return scope_of_all([*known, *older])
+    return intersect_scopes([*known, *older])
 
 
-def scope_of_all(links: Sequence[PeerConnectionRecord]) -> PeerScope:
+def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
     """Return the paths that pass the filters of all these links."""
     included = {link.sync_paths for link in links if link.sync_paths}
     excluded = dict.fromkeys(chain.from_iterable(link.effective_excludes or () for link in links))
