@@ -23,7 +23,7 @@ from aeorsync.api.operations.jobs import announce_placement, open_task_queue, ru
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically
-from aeorsync.cluster.peers.scope import passes_from
+from aeorsync.cluster.peers.scope import filters_allow_path_from
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import is_loopback
@@ -125,7 +125,7 @@ class BackgroundServices:
 
         def passes(node_id: int, path: str) -> bool:
             links = tuple(node.member.links.all.values())  # the event loop may change them
-            return passes_from(node_id, path, [link.record for link in links])
+            return filters_allow_path_from(node_id, path, [link.record for link in links])
 
         return PurgeWorker(
             node.repository, node.files.collector, node.wall, remove_search_index, passes

@@ -115,7 +115,7 @@ def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
     return _scope((next(iter(included), None), tuple(excluded) or None))
 
 
-def passes_from(node_id: int, path: str, links: Sequence[PeerConnectionRecord]) -> bool:
+def filters_allow_path_from(node_id: int, path: str, links: Sequence[PeerConnectionRecord]) -> bool:
     """Whether the filters of both ends let a path pass from a node to this one.
 
     Without a link to that node, the path may come over any link.
