@@ -111,8 +111,8 @@ def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
     excluded = dict.fromkeys(chain.from_iterable(link.effective_excludes or () for link in links))
     if len(included) > 1 or len(excluded) > MAX_FILTERS:
         # The paths that match two lists of globs cannot be written as one list, so none pass.
-        return _scope(NOTHING)
-    return _scope((next(iter(included), None), tuple(excluded) or None))
+        return _cached_scope(NOTHING)
+    return _cached_scope((next(iter(included), None), tuple(excluded) or None))
 
 
 def filters_allow_path_from(node_id: int, path: str, links: Sequence[PeerConnectionRecord]) -> bool:
@@ -122,14 +122,14 @@ def filters_allow_path_from(node_id: int, path: str, links: Sequence[PeerConnect
     """
     direct = [link for link in links if link.node_id == node_id]
     return not links or any(
-        _scope((link.sync_paths, link.excludes)).filter.passes(path)
-        and _scope((link.given_paths, link.given_excludes)).filter.passes(path)
+        _cached_scope((link.sync_paths, link.excludes)).filter.passes(path)
+        and _cached_scope((link.given_paths, link.given_excludes)).filter.passes(path)
         for link in direct or links
     )
 
 
 @lru_cache(64)
-def _scope(filters: Filters) -> PeerScope:
+def _cached_scope(filters: Filters) -> PeerScope:
     return PeerScope(*filters)
 
 
