@@ -51,7 +51,7 @@ from aeorsync.core.write_permissions import (
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.limits import MAX_FILTERS
 
-_MARK_DIGITS = 16
+_FINGERPRINT_DIGITS = 16
 
 _writable = lru_cache(256)(writable_filter)
 
@@ -87,7 +87,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
         if self.is_everything:
             return ""
         globs = msgspec.msgpack.encode((self.sync_paths, self.excludes))
-        return blake3(globs).hexdigest()[:_MARK_DIGITS]
+        return blake3(globs).hexdigest()[:_FINGERPRINT_DIGITS]
 
 
 ALL_PATHS = PeerScope()
