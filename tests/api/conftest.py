@@ -42,7 +42,7 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope
+from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -137,7 +137,7 @@ class NoMember:
     holdings = NoHoldings()
     keeper = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
-    rights = WRITES_ALL
+    rights = UNRESTRICTED_WRITE_RIGHTS
     versionless: VersionlessPeers
     policies: Policies
     roster: Roster

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.peers.records import PeerConnectionDefaults, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
+from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.remote.peer import PeerClient
@@ -40,7 +40,7 @@ class PeerConnectionContext:
     # Seconds after which a peer is asked again for its knowledge vector.
     knowledge_interval_s: float = 3600.0
     defaults: PeerConnectionDefaults = field(default_factory=PeerConnectionDefaults)
-    rights: WriteRights = WRITES_ALL
+    rights: WriteRights = UNRESTRICTED_WRITE_RIGHTS
     # Returns the acknowledgement to send after a cycle; None to send none. `Guarantees` sets this
     # callback and the next one, because they depend on the links.
     acknowledge: Callable[[PeerConnectionRecord, Report], Awaitable[Taken]] | None = None

@@ -172,7 +172,7 @@ class WriteRights:
         )
 
 
-WRITES_ALL: Final = WriteRights(0)
+UNRESTRICTED_WRITE_RIGHTS: Final = WriteRights(0)
 """The default rights, under which every node may write everywhere."""
 
 

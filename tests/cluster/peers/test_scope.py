@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import ALL_PATHS, WRITES_ALL, PeerScope, WriteRights, scope_for_node
+from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope, WriteRights, scope_for_node
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import Policy, PolicyTable
@@ -111,5 +111,5 @@ def test_cursor_is_invalidated_when_write_rights_change() -> None:
 def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
     assert rights().for_incoming(link(WRITER)).is_filtered
     assert not rights().for_incoming(link(WRITER)).has_local_filter
-    assert WRITES_ALL.for_incoming(link(WRITER)) == link(WRITER)
+    assert UNRESTRICTED_WRITE_RIGHTS.for_incoming(link(WRITER)) == link(WRITER)
     assert not link(WRITER).is_filtered

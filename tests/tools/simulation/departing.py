@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from aeorsync.cluster.acknowledgements.voters import Voters
-from aeorsync.cluster.peers.scope import WRITES_ALL
+from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.errors import AeorError, QuorumError
@@ -40,7 +40,7 @@ class Unheard:
 def make_leaving(node: "PlacedNode") -> Departure:
     """What lets a node leave."""
     site: Any = SimpleNamespace(
-        repository=node.repository, node_id=node.id, rights=WRITES_ALL, dial=None
+        repository=node.repository, node_id=node.id, rights=UNRESTRICTED_WRITE_RIGHTS, dial=None
     )
     peers: Any = Unheard(node)
     return Departure(site, node.holdings, peers, SnapshotTreeFetcher(node.repository, node.source))
