@@ -155,13 +155,13 @@ class WriteRights:
 
     def for_incoming(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
-        return _restrict_link_to_rights(
+        return _restrict_record_to_rights(
             link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id)
         )
 
     def for_outgoing(self, link: PeerConnectionRecord) -> PeerConnectionRecord:
         """Return a link narrowed for pushes to the peer."""
-        return _restrict_link_to_rights(
+        return _restrict_record_to_rights(
             link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id)
         )
 
@@ -177,7 +177,7 @@ UNRESTRICTED_WRITE_RIGHTS: Final = WriteRights(0)
 
 
 @lru_cache(256)
-def _restrict_link_to_rights(link: PeerConnectionRecord, rights: Filters, others: Filters) -> PeerConnectionRecord:
+def _restrict_record_to_rights(link: PeerConnectionRecord, rights: Filters, others: Filters) -> PeerConnectionRecord:
     """Return a link that also has the filter ``rights``.
 
     ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving
