@@ -154,7 +154,7 @@ class StoppedError(AeorError):
         self.report = InterruptedReport(files, size, self.message)
 
 
-class Progress:
+class CycleProgressTracker:
     """The transfer progress of one cycle. Belongs to the event loop.
 
     A cycle discovers its files page by page, so the totals grow until the last page.
@@ -234,7 +234,7 @@ class SyncStats:
         self._wall = wall or SystemClock()
         self._number = 0
         self._listeners: list[Callable[[], None]] = []
-        self._running: dict[tuple[int, Direction], tuple[int, Progress]] = {}
+        self._running: dict[tuple[int, Direction], tuple[int, CycleProgressTracker]] = {}
 
     @property
     def last_event_number(self) -> int:
@@ -266,7 +266,7 @@ class SyncStats:
             if (run := self._running_cycle(peer, direction)) and run[1].stop()
         ]
 
-    def _running_cycle(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
+    def _running_cycle(self, peer: int, direction: Direction) -> tuple[int, CycleProgressTracker] | None:
         return self._running.get((peer, direction))
 
     async def run_and_record(
@@ -274,7 +274,7 @@ class SyncStats:
         link: PeerConnectionRecord,
         direction: Direction,
         cycle: Callable[[], Awaitable[R]],
-        progress: Progress | None = None,
+        progress: CycleProgressTracker | None = None,
         *,
         is_enquiry: bool = False,
         tell: Callable[[CycleTold], None] | None = None,
@@ -300,7 +300,7 @@ class SyncStats:
                 tell(CycleTold(direction, took_ms, *counts, report.problem_summary))
 
         begun = None if is_enquiry else blocking.submit(begin)
-        run = self._running[peer, direction] = began_ms, progress or Progress()
+        run = self._running[peer, direction] = began_ms, progress or CycleProgressTracker()
         try:
             report = await run[1].run(cycle)
         except StoppedError as stopped:

@@ -21,7 +21,7 @@ import msgspec
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, PeerConnectionStore
-from aeorsync.cluster.peers.sync_stats import Progress
+from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
     ApplicablePlan,
@@ -136,7 +136,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     # after a complete cycle.
     wants_knowledge: bool = False
     state: PullState = msgspec.field(default_factory=PullState)
-    progress: Progress = msgspec.field(default_factory=Progress)
+    progress: CycleProgressTracker = msgspec.field(default_factory=CycleProgressTracker)
     # Reports the result of the finished cycle to the peer.
     tell: Callable[[CycleTold], None] | None = None
     # Roots of peer trees that this node already has completely; None to use its own roots.

@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from aeorsync.cluster.peers.sync_stats import Progress
+from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
 from aeorsync.core.chunks.delta_bases import Reference, find_replaced
 from aeorsync.core.chunks.manifest import check_references
@@ -83,7 +83,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     held: Collection[Content] = (),
     ours: Collection[Content] = (),
     *,
-    progress: Progress | None = None,
+    progress: CycleProgressTracker | None = None,
     is_own: bool = False,
 ) -> FetchResult:
     """Fetch files from a peer.
@@ -95,7 +95,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     """
     chunks = size = 0
     failed: FailedFiles = {}
-    space, progress = SpaceCheck(repository, ours), progress or Progress()
+    space, progress = SpaceCheck(repository, ours), progress or CycleProgressTracker()
     after = sum(content.size for content in contents)
     for group in group_by_size(contents):
         after -= sum(content.size for content in group)
@@ -118,7 +118,7 @@ async def fetch_manifests(
     """
     space = SpaceCheck(repository, contents)
     for group in group_by_size(contents):
-        download = _GroupDownload(repository, remote, group, space, set(group), {}, Progress())
+        download = _GroupDownload(repository, remote, group, space, set(group), {}, CycleProgressTracker())
         await download.run(needs_data=False)
 
 
@@ -191,7 +191,7 @@ class _GroupDownload:
     space: SpaceCheck
     verified: set[Content]
     pasts: Mapping[Content, Content]
-    progress: Progress
+    progress: CycleProgressTracker
     after: int = 0  # bytes of the files that come after these
     lost: dict[bytes, str] = field(default_factory=dict)  # unavailable chunks, with reasons
     chunks: int = 0

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from aeorsync.cluster.peers import sync_stats
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.sync_stats import (
-    Progress,
+    CycleProgressTracker,
     StoppedError,
     SyncCompleted,
     SyncFailed,
@@ -102,7 +102,7 @@ def file(size: int) -> Content:
 
 
 def test_progress_counts_a_file_once_its_bytes_have_arrived() -> None:
-    progress = Progress()
+    progress = CycleProgressTracker()
     assert progress.current_state("pull", 5) is None
     progress.start_files({file(10): b"d\0a", file(20): b"d\0b"})
     progress.record_transfer(15, 4)
@@ -116,7 +116,7 @@ def test_progress_counts_a_file_once_its_bytes_have_arrived() -> None:
 
 
 async def test_a_cycle_is_stopped_once_and_not_after_its_end() -> None:
-    progress = Progress()
+    progress = CycleProgressTracker()
     progress.record_transfer(0, 9)
     cycle = asyncio.create_task(progress.run(lambda: asyncio.sleep(60)))
     await asyncio.sleep(0)
