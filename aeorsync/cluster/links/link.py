@@ -22,7 +22,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
-from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
+from aeorsync.cluster.peers.sync_stats import PeerChanged, CycleStoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
@@ -278,7 +278,7 @@ class PeerConnection:
                 continue
             if not (auto_sync or waiters):
                 timer.postpone()
-                with suppress(StoppedError):
+                with suppress(CycleStoppedError):
                     await pull_records()
                 self._reset_backoff()
                 await asyncio.sleep(DEBOUNCE_S)
@@ -290,7 +290,7 @@ class PeerConnection:
                 report = await self._run_pull_cycle(cycle, ahead)
                 if ahead is None and timer.record_full_pull(self.record, report, is_due=is_due):
                     self.repairs.report_mismatch()
-            except StoppedError as error:
+            except CycleStoppedError as error:
                 waiters.fail(error)
                 timer.postpone()
                 continue
@@ -321,7 +321,7 @@ class PeerConnection:
         self._is_stopped = False
         try:
             report = await cycle(ahead)
-        except StoppedError as error:
+        except CycleStoppedError as error:
             self._is_stopped = True
             self.status.record_failure(error.message)
             raise

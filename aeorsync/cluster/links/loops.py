@@ -42,7 +42,7 @@ from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
-from aeorsync.cluster.peers.sync_stats import StoppedError
+from aeorsync.cluster.peers.sync_stats import CycleStoppedError
 from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
 from aeorsync.cluster.push import PushReport, run_push
 from aeorsync.cluster.repair import RepairReport, run_repair
@@ -242,7 +242,7 @@ class PushLoop:
         self._failures += 1
         self._is_idle = True
         wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
-        if isinstance(error, StoppedError):
+        if isinstance(error, CycleStoppedError):
             self._failures, wait = 0, self._context.sync_interval_s
         self._due_at = asyncio.get_running_loop().time() + wait
         self.error = error.message

@@ -146,7 +146,7 @@ class InterruptedReport(msgspec.Struct, frozen=True):
     conflicts: int = 0
 
 
-class StoppedError(AeorError):
+class CycleStoppedError(AeorError):
     """A user cancelled the cycle; ``report`` has what was transferred until then."""
 
     def __init__(self, files: int, size: int) -> None:
@@ -202,14 +202,14 @@ class CycleProgressTracker:
     async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:
         """Run the cycle once, until it ends or `stop` is called.
 
-        Raises `StoppedError` after `stop`. The changes that the cycle had applied are kept.
+        Raises `CycleStoppedError` after `stop`. The changes that the cycle had applied are kept.
         """
         try:
             async with self._limit:
                 return await cycle()
         except TimeoutError as error:
             if self._limit.expired():
-                raise StoppedError(self._before, self.sent) from error
+                raise CycleStoppedError(self._before, self.sent) from error
             raise
 
     def stop(self) -> bool:
@@ -303,7 +303,7 @@ class SyncStats:
         run = self._running[peer, direction] = began_ms, progress or CycleProgressTracker()
         try:
             report = await run[1].run(cycle)
-        except StoppedError as stopped:
+        except CycleStoppedError as stopped:
             await end(stopped.report)
             raise
         except BaseException as error:

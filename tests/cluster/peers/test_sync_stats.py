@@ -11,7 +11,7 @@ from aeorsync.cluster.peers import sync_stats
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.sync_stats import (
     CycleProgressTracker,
-    StoppedError,
+    CycleStoppedError,
     SyncCompleted,
     SyncFailed,
     SyncStats,
@@ -123,7 +123,7 @@ async def test_a_cycle_is_stopped_once_and_not_after_its_end() -> None:
     assert progress.stop()
     await asyncio.sleep(0)
     assert not progress.stop()
-    with pytest.raises(StoppedError) as stopped:
+    with pytest.raises(CycleStoppedError) as stopped:
         await cycle
     assert stopped.value.report.bytes == 9
     assert not progress.stop()
