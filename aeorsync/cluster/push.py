@@ -38,7 +38,7 @@ from aeorsync.cluster.feed import (
 )
 from aeorsync.cluster.peers.records import PeerConnectionStore, PushRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
-from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
+from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, CycleReport
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
     IN_FLIGHT,
@@ -104,7 +104,7 @@ _MAX_PATH: Final = 1000
 _MAX_TEXT: Final = 500
 
 
-class PushReport(Report, frozen=True):
+class PushReport(CycleReport, frozen=True):
     """The result of a push cycle, including whether the peer needs pushes."""
 
     peer_pulls: bool = False  # whether the peer pulls from this node by itself

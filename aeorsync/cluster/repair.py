@@ -30,7 +30,7 @@ from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.pull.cycle import (
     NOTHING_PULLED,
     PeerContext,
-    Report,
+    CycleReport,
     apply,
     fetch,
     run_cycle,
@@ -75,7 +75,7 @@ class RepairReport:
     bytes: int = 0  # size of those requests and their responses
     compared: int = 0  # entries of either node that were compared
     refetched_nodes: int = 0  # missing nodes of this node's own tree that were fetched
-    pulled: Report = NOTHING_PULLED
+    pulled: CycleReport = NOTHING_PULLED
     is_equal: bool = False
     is_ahead: bool = False  # whether the peer seems to lack entries of this node
     asked_peer: bool = False  # whether the peer was asked to run a repair itself
@@ -267,7 +267,7 @@ def _read_node_or_report_loss(read: Reader, name: bytes) -> Node:
         raise _LostNodeError(name, error) from error
 
 
-async def run_first_cycle(context: PeerContext) -> Report:
+async def run_first_cycle(context: PeerContext) -> CycleReport:
     """Run the first pull cycle with a peer, for which there is no cursor yet.
 
     The result is that of `run_cycle`. If this node has nearly the same files, comparing the trees

@@ -37,7 +37,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, Report
+from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.globs import Filter
@@ -125,7 +125,7 @@ class AeordbBatch:
     chunks: int = 0  # number of chunks fetched
 
 
-async def run_aeordb_cycle(context: AeordbContext) -> Report:
+async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     """Pull and apply all changes since the last cycle."""
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
@@ -140,7 +140,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         # interrupted listing proves nothing about missing paths.
         await blocking.run(_save_progress, context, progress)
     told, problems = merge_changes(response)
-    report = Report(told=len(told), root=response.root_hash, is_comparable=False)
+    report = CycleReport(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
@@ -163,8 +163,8 @@ async def _apply_batch(
     group: Sequence[AeordbChange],
     wanted: Filter,
     progress: PullProgress,
-    report: Report,
-) -> Report:
+    report: CycleReport,
+) -> CycleReport:
     part = await blocking.run(make_batch, context, group, wanted)
     await _fetch_missing_chunks(context, part)
     await blocking.run(_hash_files, context, part)
@@ -180,8 +180,8 @@ async def _apply_batch(
 
 
 async def _apply_unlisted_deletions(
-    context: AeordbContext, wanted: Filter, progress: PullProgress, report: Report
-) -> Report:
+    context: AeordbContext, wanted: Filter, progress: PullProgress, report: CycleReport
+) -> CycleReport:
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = progress.listing
@@ -197,8 +197,8 @@ async def _apply_unreported_deletions(
     wanted: Filter,
     progress: PullProgress,
     response: AeordbDiff,
-    report: Report,
-) -> Report:
+    report: CycleReport,
+) -> CycleReport:
     """Apply deletions of paths that the peer received and deleted since the last cycle.
 
     The peer does not report these deletions, because it did not have the paths at the last cycle
@@ -608,7 +608,7 @@ def _size(told: AeordbChange) -> int:
     return told.item.size if isinstance(told.item, AeordbFile) else 0
 
 
-def _with_problems(report: Report, problems: Sequence[Problem]) -> Report:
+def _with_problems(report: CycleReport, problems: Sequence[Problem]) -> CycleReport:
     room = MAX_PROBLEMS - len(report.problems)
     return msgspec.structs.replace(
         report,

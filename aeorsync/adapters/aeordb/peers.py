@@ -63,7 +63,7 @@ from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLES
 from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, intersect_scopes
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, parse_hex
@@ -121,7 +121,7 @@ class AeordbSession:
         if not self._link.apply_clock_check(await self.check_sync_blocker()):
             raise ClockOffError("its clock is off")
 
-    async def _pull(self, _: str | None) -> Report:
+    async def _pull(self, _: str | None) -> CycleReport:
         link, peer = self._link, self._peer
         context = link.context
         await self._check_health()

@@ -21,7 +21,7 @@ from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied
 from aeorsync.core.replication.cursors import Phase, parse_cursor
@@ -354,7 +354,7 @@ class OwnVote:
         self._votes = self._has_crashed = False
         self._pulled_from.clear()
 
-    async def acknowledge_pull(self, link: PeerConnectionRecord, report: Report) -> Taken:
+    async def acknowledge_pull(self, link: PeerConnectionRecord, report: CycleReport) -> Taken:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
             await self.record_complete_pull(link.peer_id)

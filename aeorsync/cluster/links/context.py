@@ -12,7 +12,7 @@ from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.peers.records import PeerConnectionDefaults, PeerConnectionRecord
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -43,7 +43,7 @@ class PeerConnectionContext:
     rights: WriteRights = UNRESTRICTED_WRITE_RIGHTS
     # Returns the acknowledgement to send after a cycle; None to send none. `Guarantees` sets this
     # callback and the next one, because they depend on the links.
-    acknowledge: Callable[[PeerConnectionRecord, Report], Awaitable[Taken]] | None = None
+    acknowledge: Callable[[PeerConnectionRecord, CycleReport], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
     # Returns the nodes that this node pulls all changes from directly; set by `PeerConnectionRegistry`.

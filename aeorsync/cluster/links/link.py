@@ -23,7 +23,7 @@ from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, CycleStoppedError
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
 from aeorsync.core.write_permissions import Filters
@@ -41,7 +41,7 @@ DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
 MANUAL_SYNC_REASON: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
-PullCycleRunner = Callable[[str | None], Awaitable[Report]]
+PullCycleRunner = Callable[[str | None], Awaitable[CycleReport]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
 the recorded cursor."""
 
@@ -86,7 +86,7 @@ class PeerConnection:
         self._partial_cursor: str | None = None
         self._is_stopped = False
         self._retry_requested = asyncio.Event()
-        self._waiters = ReportWaiters[Report]("cycle")
+        self._waiters = ReportWaiters[CycleReport]("cycle")
         self._record_lock = asyncio.Lock()
 
     @property
@@ -145,7 +145,7 @@ class PeerConnection:
         self.is_forced = True
         self.retry_now()
 
-    async def wait_for_pull(self) -> Report:
+    async def wait_for_pull(self) -> CycleReport:
         """Wait for a whole pull cycle that begins after this call, and return its report.
 
         AeorError if the cycle fails, or the connection is lost.
@@ -315,7 +315,7 @@ class PeerConnection:
             if is_due or self._waiters or not self._is_stopped:
                 return is_due
 
-    async def _run_pull_cycle(self, cycle: PullCycleRunner, ahead: str | None) -> Report:
+    async def _run_pull_cycle(self, cycle: PullCycleRunner, ahead: str | None) -> CycleReport:
         self.status.record_attempt()
         record = self.record
         self._is_stopped = False
@@ -404,7 +404,7 @@ class FullPullTimer:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
-    def record_full_pull(self, record: PeerConnectionRecord, report: Report, *, is_due: bool) -> bool:
+    def record_full_pull(self, record: PeerConnectionRecord, report: CycleReport, *, is_due: bool) -> bool:
         """Record the result of a full pull; return whether the trees must be compared.
 
         A comparison is needed if the roots differ although neither changed for a whole interval

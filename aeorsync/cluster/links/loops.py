@@ -43,7 +43,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.peers.sync_stats import CycleStoppedError
-from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
+from aeorsync.cluster.pull.cycle import PeerContext, CycleReport, run_cycle
 from aeorsync.cluster.push import PushReport, run_push
 from aeorsync.cluster.repair import RepairReport, run_repair
 from aeorsync.errors import AeorError, ConflictError, NotFoundError, UnavailableError
@@ -93,9 +93,9 @@ class PushLoop:
         self._knowledge_due_at = 0.0
         self._partial_position: tuple[PeerConnectionRecord, str] | None = None
         self._push_requested = asyncio.Event()
-        self._waiters = ReportWaiters[Report]("cycle")
+        self._waiters = ReportWaiters[CycleReport]("cycle")
 
-    async def wait_for_push(self) -> Report:
+    async def wait_for_push(self) -> CycleReport:
         """Wait for a whole push cycle that begins after this call, and return its report.
 
         AeorError if the cycle fails, or the connection is lost.

@@ -33,7 +33,7 @@ from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
-from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
+from aeorsync.cluster.pull.cycle import PeerContext, PullState, CycleReport, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
     ClockEstimate,
@@ -352,7 +352,7 @@ class NodeSession:
             if reply.linked:
                 self._link.pusher.record_peer_pull()
 
-    async def _pull(self, ahead: str | None) -> Report:
+    async def _pull(self, ahead: str | None) -> CycleReport:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `PeerConnection.run_pull_loop`."""
         context, record = self._context, self._link.record
         if context.roster is not None:

@@ -135,7 +135,7 @@ class CycleStopped(msgspec.Struct, frozen=True):
 
 
 class InterruptedReport(msgspec.Struct, frozen=True):
-    """The partial report of a cancelled cycle; see `cluster.pull.cycle.Report`."""
+    """The partial report of a cancelled cycle; see `cluster.pull.cycle.CycleReport`."""
 
     files: int
     bytes: int

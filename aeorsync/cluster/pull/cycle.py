@@ -47,7 +47,7 @@ MAX_PROBLEMS: Final = 100
 _MAX_CURSOR: Final = 16_384
 
 
-class Report(msgspec.Struct, frozen=True):
+class CycleReport(msgspec.Struct, frozen=True):
     """The result of a sync cycle."""
 
     told: int = 0  # entries the peer sent
@@ -84,7 +84,7 @@ class Report(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} rejected, first {first.path}: {first.text}"
 
-    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int) -> "Report":
+    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int) -> "CycleReport":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
@@ -100,7 +100,7 @@ class Report(msgspec.Struct, frozen=True):
             space_needed=min(filter(None, (self.space_needed, complete.space_needed)), default=0),
         )
 
-    def with_problem(self, problem: Problem) -> "Report":
+    def with_problem(self, problem: Problem) -> "CycleReport":
         """Return this report with a problem added at the front."""
         problems = (problem, *self.problems)[:MAX_PROBLEMS]
         return msgspec.structs.replace(
@@ -108,7 +108,7 @@ class Report(msgspec.Struct, frozen=True):
         )
 
 
-NOTHING_PULLED: Final = Report()
+NOTHING_PULLED: Final = CycleReport()
 
 
 @dataclass(slots=True)
@@ -153,8 +153,8 @@ async def run_cycle(
     ahead: str | None = None,
     *,
     lists_all: bool = False,
-    before: Report = NOTHING_PULLED,
-) -> Report:
+    before: CycleReport = NOTHING_PULLED,
+) -> CycleReport:
     """Merge every change that the peer has and this node lacks.
 
     ``ahead`` is the cursor that an earlier, partial cycle reached. This cycle then resumes from it

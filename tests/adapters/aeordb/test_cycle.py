@@ -19,7 +19,7 @@ from aeorsync.adapters.aeordb.remote import AeordbDiff
 from aeorsync.adapters.aeordb.states import parse_token
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.versions import Kind
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
@@ -56,7 +56,7 @@ class World:
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         return {name: self.theirs.chunks[name.hex()] for name in ids}
 
-    def look(self) -> Report:
+    def look(self) -> CycleReport:
         """Let the aeorsync node pull."""
         self.now += 1
         remote = cast("Any", self)

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.cluster.acknowledgements.voters import NO_EXCLUSIONS, OwnVote
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.cursors import Cursor, format_cursor
@@ -287,9 +287,9 @@ async def test_nodes_whose_only_voter_was_removed_vote_after_syncing_with_all(
 async def test_partial_pull_is_not_acknowledged(cluster: Cluster) -> None:
     await cluster.begin(3)
     vote, link = cluster.guarantees.vote, PeerConnectionRecord(id=2, address="http://peer", node_id=2)
-    assert (await vote.acknowledge_pull(link, Report(final_cursor="cursor"))).cursor == "cursor"
+    assert (await vote.acknowledge_pull(link, CycleReport(final_cursor="cursor"))).cursor == "cursor"
     assert (
-        await vote.acknowledge_pull(link, Report(final_cursor="cursor", problem_count=1))
+        await vote.acknowledge_pull(link, CycleReport(final_cursor="cursor", problem_count=1))
     ).cursor is None
 
 

@@ -13,7 +13,7 @@ from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.peers.records import Direction, PeerConnectionDefaults, PeerConnectionStore
-from aeorsync.cluster.pull.cycle import Report, run_cycle
+from aeorsync.cluster.pull.cycle import CycleReport, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
@@ -92,7 +92,7 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
 ) -> None:
     at_once: list[int] = [0]
 
-    async def counted(*args: Any) -> Report:
+    async def counted(*args: Any) -> CycleReport:
         at_once.append(at_once[-1] + 1)
         await asyncio.sleep(0.002)
         report = await run_cycle(*args)

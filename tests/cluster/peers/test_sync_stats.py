@@ -16,7 +16,7 @@ from aeorsync.cluster.peers.sync_stats import (
     SyncFailed,
     SyncStats,
 )
-from aeorsync.cluster.pull.cycle import Report
+from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.versions import Content
 from aeorsync.errors import UnavailableError
@@ -28,7 +28,7 @@ from tests.support.peer import ADDRESS
 LINK = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
 
 
-def watch(stats: SyncStats, outcome: Report | Exception, link: PeerConnectionRecord = LINK) -> CycleRow:
+def watch(stats: SyncStats, outcome: CycleReport | Exception, link: PeerConnectionRecord = LINK) -> CycleRow:
     """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
         run(stats.run_and_record(link, "pull", AsyncMock(side_effect=[outcome])))
@@ -37,11 +37,11 @@ def watch(stats: SyncStats, outcome: Report | Exception, link: PeerConnectionRec
 
 def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     stats = SyncStats(wall=FakeClock())
-    good = watch(stats, Report(told=9, skipped=2, changed=7, files=5, bytes=400))
+    good = watch(stats, CycleReport(told=9, skipped=2, changed=7, files=5, bytes=400))
     assert (good.status, good.files, good.skipped, good.bytes) == ("success", 5, 2, 400)
     assert (good.peer, good.address, good.direction, good.error) == (2, ADDRESS, "pull", None)
     problem = (Problem("/a", "it is bad"),)
-    partly = watch(stats, Report(problems=problem, problem_count=1, files=1, bytes=9))
+    partly = watch(stats, CycleReport(problems=problem, problem_count=1, files=1, bytes=9))
     assert (partly.status, partly.files) == ("partial", 1)
     assert partly.error == "1 not taken, first /a: it is bad"
     bad = watch(stats, UnavailableError("nobody there"))
@@ -58,11 +58,11 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
     stats.listen(lambda: heard.append(stats.last_event_number))
-    watch(stats, Report(told=3, skipped=3))
-    watch(stats, Report(changed=4, conflicts=1))
+    watch(stats, CycleReport(told=3, skipped=3))
+    watch(stats, CycleReport(changed=4, conflicts=1))
     watch(stats, UnavailableError("one"))
     watch(stats, UnavailableError("two"))
-    watch(stats, Report())
+    watch(stats, CycleReport())
     watch(stats, UnavailableError("three"))
     assert [told.payload for told in stats.events] == [
         SyncCompleted(2, "pull", 4, 1),
@@ -76,7 +76,7 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
 async def test_cancelled_cycle_is_recorded_as_failed() -> None:
     stats = SyncStats(wall=FakeClock())
     for turns in range(12):
-        task = asyncio.create_task(stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, Report())))
+        task = asyncio.create_task(stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, CycleReport())))
         for _ in range(turns):
             await asyncio.sleep(0.0005)
         task.cancel()
@@ -93,7 +93,7 @@ def test_number_of_per_peer_counters_is_bounded(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(sync_stats, "MAX_PEERS", 3)
     stats = SyncStats(wall=FakeClock())
     for number in range(1, 9):
-        watch(stats, Report(), replace(LINK, node_id=number))
+        watch(stats, CycleReport(), replace(LINK, node_id=number))
     assert list(stats.sums) == [(6, "pull"), (7, "pull"), (8, "pull")]
 
 

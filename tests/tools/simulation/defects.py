@@ -50,7 +50,7 @@ def _join_all(ours: Entry | None, theirs: Entry) -> Entry:
     return Entry(tuple(both[dot] for dot in sorted(both)))
 
 
-async def _record_first(context: cycles.PeerContext, ahead: str | None = None) -> cycles.Report:
+async def _record_first(context: cycles.PeerContext, ahead: str | None = None) -> cycles.CycleReport:
     cursor = ahead or await cycles._recorded_cursor(context)
     page = await cycles.fetch_diff_page(context, cursor)
     cycles.save_cursor(context, page.end.cursor)
