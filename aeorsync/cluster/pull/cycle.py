@@ -167,7 +167,7 @@ async def run_cycle(
         cursor = await recorded_cursor(context)
     report = before
     # While one page is applied, the files of the next are fetched, and the peer reads a third.
-    pages = prefetch(_pages(context, cursor))
+    pages = prefetch(_iter_diff_pages(context, cursor))
     async with aclosing(prefetch(_pages_with_content(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.new_entries)
@@ -186,7 +186,7 @@ async def run_cycle(
     return report
 
 
-async def _pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[DiffPage, None]:
+async def _iter_diff_pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[DiffPage, None]:
     """Yield pages of the entries that changed at the peer since a cursor."""
     has_more = True
     while has_more:
