@@ -32,7 +32,7 @@ from aeorsync.cluster.pull.cycle import (
     PeerContext,
     CycleReport,
     apply,
-    fetch,
+    fetch_plan_contents,
     run_cycle,
 )
 from aeorsync.cluster.pull.plan import Problem, make_plan
@@ -245,7 +245,7 @@ class _Repair:
     async def _apply_entries(self, items: list[KeyedEntry]) -> None:
         repository = self.context.repository
         plan = await blocking.run(make_plan, repository, [pack(items)], self.context.link.filter)
-        complete = await fetch(self.context, plan)
+        complete = await fetch_plan_contents(self.context, plan)
         applied = await apply(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)
 

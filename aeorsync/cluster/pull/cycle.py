@@ -207,7 +207,7 @@ async def _pages_with_content(
     async with aclosing(pages):
         async for page in pages:
             plan, inline = await blocking.run(_plan_page, context.repository, page, wanted)
-            yield page, plan, await fetch(context, plan, inline)
+            yield page, plan, await fetch_plan_contents(context, plan, inline)
 
 
 async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
@@ -250,7 +250,7 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
     return plan, store_inline(repository, plan.needed_contents, page.chunks, plan.local_contents)
 
 
-async def fetch(
+async def fetch_plan_contents(
     context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE
 ) -> ApplicablePlan:
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
