@@ -31,7 +31,7 @@ from aeorsync.cluster.pull.cycle import (
     NOTHING_PULLED,
     PeerContext,
     CycleReport,
-    apply,
+    apply_entries,
     fetch_plan_contents,
     run_cycle,
 )
@@ -246,7 +246,7 @@ class _Repair:
         repository = self.context.repository
         plan = await blocking.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch_plan_contents(self.context, plan)
-        applied = await apply(self.context, complete.new_entries)
+        applied = await apply_entries(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)
 
     async def _refetch_node(self, lost: _LostNodeError) -> None:

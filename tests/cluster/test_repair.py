@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull.cycle import apply
+from aeorsync.cluster.pull.cycle import apply_entries
 from aeorsync.cluster.repair import RepairReport, run_first_cycle, run_repair
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import parse, to_key
@@ -58,7 +58,7 @@ def test_repair_pulls_all_missing_entries_and_the_next_needs_one_round_trip(
     assert files(ours) == {"/kept": b"changed", "/new": b"new", "/large": noise(300_000)}
     before, report = ours.head, repair(ours, peer)
     assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)
-    assert run(apply(context(ours, peer), [])).changed == 0
+    assert run(apply_entries(context(ours, peer), [])).changed == 0
     assert (report.is_equal, ours.head, peer.asked("/sync/wake")) == (True, before, [])
 
 

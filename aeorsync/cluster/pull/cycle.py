@@ -170,7 +170,7 @@ async def run_cycle(
     pages = prefetch(_iter_diff_pages(context, cursor))
     async with aclosing(prefetch(_pages_with_content(context, pages))) as taken:
         async for page, plan, complete in taken:
-            applied = await apply(context, complete.new_entries)
+            applied = await apply_entries(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.entries_sent)
             if ahead is None and not (lists_all or report.is_partial):
                 await _record_page(context, page.end, cursor)
@@ -273,7 +273,7 @@ async def fetch_plan_contents(
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.space_needed)
 
 
-async def apply(context: PeerContext, new_entries: list[IncomingEntry]) -> MergeCounts:
+async def apply_entries(context: PeerContext, new_entries: list[IncomingEntry]) -> MergeCounts:
     """Merge entries whose files are here into this node's tree; durable on return."""
     if not new_entries:
         return MergeCounts(changed=0, conflicts=0)
