@@ -41,7 +41,7 @@ from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, CycleReport
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
-    IN_FLIGHT,
+    MAX_BATCHES_IN_FLIGHT,
     FailedFiles,
     SpaceCheck,
     find_missing_that_fit,
@@ -307,7 +307,7 @@ class _PushCycle:
 
         async def work() -> None:
             while waiting:
-                count = min(BATCH_IDS, -(-len(waiting) // IN_FLIGHT))
+                count = min(BATCH_IDS, -(-len(waiting) // MAX_BATCHES_IN_FLIGHT))
                 names = [waiting.popleft() for _ in range(count)]
                 batch = await blocking.run(_read_batch, repository, names)
                 waiting.extendleft(reversed(names[batch.read :]))
@@ -318,7 +318,7 @@ class _PushCycle:
                     self._context.progress.record_transfer(batch.size, batch.bytes)
                     lost.update(await blocking.run(_check_rejected_chunks, repository, reply))
 
-        await task_group(*(work() for _ in range(IN_FLIGHT)))
+        await task_group(*(work() for _ in range(MAX_BATCHES_IN_FLIGHT)))
         return lost
 
 

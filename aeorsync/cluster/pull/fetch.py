@@ -1,7 +1,7 @@
 """Fetches files from a peer, chunk by chunk, and verifies every chunk and every file.
 
 1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
-2. *Fetch* them from the peer, `IN_FLIGHT` batches at a time, and store each chunk whose bytes
+2. *Fetch* them from the peer, `MAX_BATCHES_IN_FLIGHT` batches at a time, and store each chunk whose bytes
    match its id.
 3. Repeat from 1 until nothing is missing.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
@@ -44,7 +44,7 @@ from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
 BATCH_IDS: Final = 1000
 BATCH_BYTES: Final = 8 * MIB
-IN_FLIGHT: Final = 3
+MAX_BATCHES_IN_FLIGHT: Final = 3
 VERIFY_BYTES: Final = 64 * MIB
 _PIECE_BYTES: Final = 5 * 1024
 _NO_PAST: Final[Mapping[Content, Content]] = {}
@@ -277,7 +277,7 @@ class _GroupDownload:
                     await self.remote.fetch_chunks(batch, take, "own" if is_own else None, bases)
                 )
 
-        await task_group(*(work() for _ in range(min(IN_FLIGHT, len(ready)))))
+        await task_group(*(work() for _ in range(min(MAX_BATCHES_IN_FLIGHT, len(ready)))))
         if bad:
             # Most likely the peer's chunks are damaged, and it does not know that yet: it checks
             # and repairs them before it sends them again. Or a delta base is damaged here: this
