@@ -55,7 +55,7 @@ _MISSING: Final = "the peer does not hold chunk"
 FailedFiles = dict[Content, str]
 """Files that cannot be completed, and why."""
 
-MIN_SIZE: Final = 4096
+MIN_DELTA_FILE_SIZE: Final = 4096
 """Smaller files are fetched without deltas."""
 _MAX_CHUNKS: Final = 1 << 17
 """Maximum number of chunks per file to compare; later chunks get no delta bases."""
@@ -442,7 +442,7 @@ def find_bases(
     found: dict[bytes, tuple[bytes, ...]] = {}
     for content in contents if pasts else ():
         past = pasts.get(content)
-        if past is None or content.size < MIN_SIZE:
+        if past is None or content.size < MIN_DELTA_FILE_SIZE:
             continue
         # A damaged manifest is found and reported by the chunk lookup.
         with suppress(CorruptError):

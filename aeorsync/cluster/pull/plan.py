@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.feed import NO_FILTER, contents_of, key_matches_filter
-from aeorsync.cluster.pull.fetch import MIN_SIZE, FailedFiles
+from aeorsync.cluster.pull.fetch import MIN_DELTA_FILE_SIZE, FailedFiles
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import new_versions, visible_versions
@@ -217,4 +217,4 @@ def _to_incoming(
 def _delta_base(entry: Entry) -> Content | None:
     """Return the file that readers see at an entry, if it is large enough for deltas."""
     shown = contents_of([visible_versions(entry).winner])
-    return next((content for content in shown if content.size >= MIN_SIZE), None)
+    return next((content for content in shown if content.size >= MIN_DELTA_FILE_SIZE), None)
