@@ -47,7 +47,7 @@ BATCH_BYTES: Final = 8 * MIB
 MAX_BATCHES_IN_FLIGHT: Final = 3
 VERIFY_BYTES: Final = 64 * MIB
 _PIECE_BYTES: Final = 5 * 1024
-_NO_PAST: Final[Mapping[Content, Content]] = {}
+_NO_DELTA_BASES: Final[Mapping[Content, Content]] = {}
 
 # As many as the largest file needs, and no more than that many references in memory.
 _MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
@@ -79,7 +79,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     repository: Repository,
     remote: PeerClient,
     contents: Collection[Content],
-    pasts: Mapping[Content, Content] = _NO_PAST,
+    pasts: Mapping[Content, Content] = _NO_DELTA_BASES,
     held: Collection[Content] = (),
     ours: Collection[Content] = (),
     *,
