@@ -51,7 +51,7 @@ _NO_DELTA_BASES: Final[Mapping[Content, Content]] = {}
 
 # As many as the largest file needs, and no more than that many references in memory.
 _MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
-_MISSING: Final = "the peer does not hold chunk"
+_MISSING_CHUNK_PREFIX: Final = "the peer does not hold chunk"
 FailedFiles = dict[Content, str]
 """Files that cannot be completed, and why."""
 
@@ -290,7 +290,7 @@ class _GroupDownload:
             self._mark_lost(again[BATCH_IDS:])
 
     def _mark_lost(self, names: Iterable[bytes]) -> None:
-        self.lost.update((name, f"{_MISSING} {name.hex()}") for name in names)
+        self.lost.update((name, f"{_MISSING_CHUNK_PREFIX} {name.hex()}") for name in names)
 
 
 class MissingChunks(msgspec.Struct, frozen=True):
@@ -355,7 +355,7 @@ def _max_chunks(*, are_pieces: bool) -> int:
 
 def is_missing(reason: str) -> bool:
     """Return whether a file failed only because the peer lacks some of its chunks."""
-    return reason.startswith(_MISSING)
+    return reason.startswith(_MISSING_CHUNK_PREFIX)
 
 
 class ReceivedChunks(msgspec.Struct, frozen=True):
