@@ -31,7 +31,7 @@ from collections.abc import (
 from contextlib import suppress
 from typing import Any, Final, Literal
 
-from aeorsync.cluster.pull.fetch import fetch_contents, is_missing
+from aeorsync.cluster.pull.fetch import fetch_contents, is_missing_chunk_reason
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import PeerClient
@@ -139,7 +139,7 @@ class ContentFetcher:
                 problem = error.message
                 continue
             left = list(fetched.failed)
-            reasons = (one for one in fetched.failed.values() if not is_missing(one))
+            reasons = (one for one in fetched.failed.values() if not is_missing_chunk_reason(one))
             problem = next(reasons, problem)
         return left, problem
 

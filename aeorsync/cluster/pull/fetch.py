@@ -353,7 +353,7 @@ def _max_chunks(*, are_pieces: bool) -> int:
     return _MAX_PIECES if are_pieces else MAX_FILE_CHUNKS
 
 
-def is_missing(reason: str) -> bool:
+def is_missing_chunk_reason(reason: str) -> bool:
     """Return whether a file failed only because the peer lacks some of its chunks."""
     return reason.startswith(_MISSING_CHUNK_PREFIX)
 
