@@ -46,7 +46,7 @@ from aeorsync.cluster.pull.fetch import (
     SpaceCheck,
     find_missing_that_fit,
     group_by_size,
-    receive,
+    store_received_chunks,
     verify_contents,
 )
 from aeorsync.cluster.pull.plan import (
@@ -562,7 +562,7 @@ class _ChunkBuffer:
         # Free space was checked when the chunks were requested. A small batch may use the reserved
         # space, because it can belong to a cluster record.
         received = await blocking.run(
-            partial(receive, are_plain=False, is_ours=size <= MAX_RECORD_BYTES),
+            partial(store_received_chunks, are_plain=False, is_ours=size <= MAX_RECORD_BYTES),
             self.repository,
             ready,
             {},

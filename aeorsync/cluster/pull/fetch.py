@@ -261,7 +261,7 @@ class _GroupDownload:
         bad: dict[bytes, str] = {}
 
         async def take(chunks: list[Chunk | Delta]) -> None:
-            store = partial(receive, are_plain=are_plain, is_ours=self.space.has_only_cluster_records)
+            store = partial(store_received_chunks, are_plain=are_plain, is_ours=self.space.has_only_cluster_records)
             received = await blocking.run(store, self.repository, chunks, singles, hashes)
             self.verified.update(received.verified)
             bad.update(received.bad)
@@ -368,7 +368,7 @@ class ReceivedChunks(msgspec.Struct, frozen=True):
     bad: dict[bytes, str]
 
 
-def receive(
+def store_received_chunks(
     repository: Repository,
     chunks: Sequence[Chunk | Delta],
     singles: Mapping[bytes | None, list[Content]],
