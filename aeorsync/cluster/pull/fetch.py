@@ -233,7 +233,7 @@ class _GroupDownload:
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
             return msgspec.structs.replace(found, wanted={}), {}, None
-        bases = find_bases(self.repository, found.kept, self.pasts, found.wanted)
+        bases = find_delta_bases(self.repository, found.kept, self.pasts, found.wanted)
         hashes = None
         if not found.are_pieces and any(map(has_multiple_chunks, found.kept)):
             hashes = FileHashes(self.repository, found.kept, found.wanted)
@@ -426,7 +426,7 @@ async def verify_contents(repository: Repository, contents: list[Content]) -> Fa
     return failed
 
 
-def find_bases(
+def find_delta_bases(
     repository: Repository,
     contents: Iterable[Content],
     pasts: Mapping[Content, Content],
