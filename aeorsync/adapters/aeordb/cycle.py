@@ -38,7 +38,7 @@ from aeorsync.adapters.aeordb.states import (
 )
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport
-from aeorsync.cluster.pull.fetch import batches
+from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, parse_hash
@@ -143,7 +143,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     report = CycleReport(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
-    for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
+    for group in split_into_batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
             await blocking.run(_record_listed_paths, context, group, progress.listing)
@@ -463,7 +463,7 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
         name for finding in part.new_changes for name in _chunk_ids(part, finding)
     )
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
-    for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
+    for batch in split_into_batches(wanted, BATCH_BYTES, BATCH_IDS):
         chunks = await context.remote.chunks(batch)
         lost.update((name, f"the peer does not hold chunk {name.hex()}") for name in batch)
         good = {name: data for name, data in chunks.items() if _is_valid_chunk(name, data)}

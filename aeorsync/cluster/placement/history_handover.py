@@ -15,7 +15,7 @@ import msgspec
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings, find_contents
 from aeorsync.cluster.placement.survey import SurplusFile, past_files
-from aeorsync.cluster.pull.fetch import batches
+from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content
@@ -74,7 +74,7 @@ class HistoryHandover:
     async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""
         files = await self._files_missing_on(node, files)
-        for batch in batches(
+        for batch in split_into_batches(
             ((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST
         ):
             if problem := await self._request_fetch(node, batch):

@@ -29,7 +29,7 @@ import msgspec
 
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.placement.survey import SurplusFile, survey
-from aeorsync.cluster.pull.fetch import batches
+from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
@@ -182,7 +182,7 @@ class Holdings:
         """Return those files that a node keeps; it reads them first."""
         kept: set[SurplusFile] = set()
         sized = ((one, one.content.size) for one in files)
-        for batch in batches(sized, _REQUEST_BYTES, MAX_PER_REQUEST):
+        for batch in split_into_batches(sized, _REQUEST_BYTES, MAX_PER_REQUEST):
             named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in batch]
             reply = await self.request_confirmation(node_id, HoldingRequest(named))
             if reply is None:

@@ -254,7 +254,7 @@ class _GroupDownload:
             self.progress.remaining_bytes = self.after + coming
         # Sizes are cut to the limit, so that a false one does not make a batch of its own.
         sized = ((name, min(size, MAX_CHUNK) or _PIECE_BYTES) for name, size in wanted.items())
-        ready = list(batches(sized, BATCH_BYTES, BATCH_IDS))
+        ready = list(split_into_batches(sized, BATCH_BYTES, BATCH_IDS))
         waiting = iter(ready)
         are_plain = self.remote.encoding is not Encoding.ZSTD
 
@@ -468,10 +468,10 @@ def group_by_size(
     contents: Iterable[Content], max_bytes: int = _GROUP_BYTES
 ) -> Iterator[list[Content]]:
     """Split files into groups of at most ``max_bytes``; a larger file is its own group."""
-    return batches(((content, content.size) for content in contents), max_bytes)
+    return split_into_batches(((content, content.size) for content in contents), max_bytes)
 
 
-def batches(
+def split_into_batches(
     sized: Iterable[tuple[T, int]], max_bytes: int, max_items: int | None = None
 ) -> Iterator[list[T]]:
     """Split items into batches within these limits; a larger item is its own batch."""
