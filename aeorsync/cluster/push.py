@@ -52,7 +52,7 @@ from aeorsync.cluster.pull.fetch import (
 from aeorsync.cluster.pull.plan import (
     MAX_RECORD_BYTES,
     ApplicablePlan,
-    Plan,
+    PullPlan,
     Problem,
     make_plan,
     without_failed,
@@ -572,7 +572,7 @@ class _ChunkBuffer:
 
 
 async def _split_applicable_plan(
-    repository: Repository, plan: Plan, missing: Collection[bytes]
+    repository: Repository, plan: PullPlan, missing: Collection[bytes]
 ) -> tuple[ApplicablePlan, list[bytes]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}

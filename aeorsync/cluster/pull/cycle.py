@@ -26,7 +26,7 @@ from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
     ApplicablePlan,
     IncomingEntry,
-    Plan,
+    PullPlan,
     Problem,
     make_plan,
     without_failed,
@@ -197,7 +197,7 @@ async def _iter_diff_pages(context: PeerContext, cursor: str | None) -> AsyncGen
 
 async def _pages_with_content(
     context: PeerContext, pages: AsyncGenerator[DiffPage, None]
-) -> AsyncGenerator[tuple[DiffPage, Plan, ApplicablePlan], None]:
+) -> AsyncGenerator[tuple[DiffPage, PullPlan, ApplicablePlan], None]:
     """Yield each page once its files are here, with its plan and the entries that can be applied.
 
     The page before may not be applied yet when a page is planned. Then more may be fetched and
@@ -244,14 +244,14 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     return page
 
 
-def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[Plan, InlineFiles]:
+def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[PullPlan, InlineFiles]:
     """Plan a page, and store the files that were sent inline with it. Blocking."""
     plan = make_plan(repository, page.parts, wanted)
     return plan, store_inline(repository, plan.needed_contents, page.chunks, plan.local_contents)
 
 
 async def fetch_plan_contents(
-    context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE
+    context: PeerContext, plan: PullPlan, inline: InlineFiles = NO_INLINE
 ) -> ApplicablePlan:
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress

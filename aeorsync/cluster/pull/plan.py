@@ -50,7 +50,7 @@ class IncomingEntry(msgspec.Struct, frozen=True):
     elsewhere: tuple[Content, ...] = ()
 
 
-class Plan(msgspec.Struct, frozen=True):
+class PullPlan(msgspec.Struct, frozen=True):
     """The classified entries of one page."""
 
     entries_sent: int  # number of entries the peer sent
@@ -91,7 +91,7 @@ class ApplicablePlan(msgspec.Struct, frozen=True):
     space_needed: int = 0
 
 
-def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> Plan:
+def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> PullPlan:
     """Classify the entries of a page as new, invalid or already known. Blocking.
 
     Entries that ``wanted`` excludes are skipped, even if the peer sent them. Raises
@@ -115,10 +115,10 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
                 else:
                     if item is not None:
                         news.append(item)
-    return Plan(entry_count, news, problems)
+    return PullPlan(entry_count, news, problems)
 
 
-def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> ApplicablePlan:
+def without_failed(repository: Repository, plan: PullPlan, failed: FailedFiles) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _blocking_failures(repository, plan, failed)
     news: list[IncomingEntry] = []
@@ -132,7 +132,7 @@ def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> A
     return ApplicablePlan(news, problems)
 
 
-def _blocking_failures(repository: Repository, plan: Plan, failed: FailedFiles) -> FailedFiles:
+def _blocking_failures(repository: Repository, plan: PullPlan, failed: FailedFiles) -> FailedFiles:
     """Return the failed files, except those that are only temporarily absent.
 
     If a folder limits its copies, the sender of an entry need not have the file. The entry is then
