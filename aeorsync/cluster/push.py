@@ -55,7 +55,7 @@ from aeorsync.cluster.pull.plan import (
     PullPlan,
     Problem,
     make_plan,
-    without_failed,
+    exclude_failed_files,
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
@@ -589,4 +589,4 @@ async def _split_applicable_plan(
     failed |= await verify_contents(
         repository, [content for content in whole if content not in held]
     )
-    return await blocking.run(without_failed, repository, plan, failed), []
+    return await blocking.run(exclude_failed_files, repository, plan, failed), []

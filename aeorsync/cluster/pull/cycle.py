@@ -29,7 +29,7 @@ from aeorsync.cluster.pull.plan import (
     PullPlan,
     Problem,
     make_plan,
-    without_failed,
+    exclude_failed_files,
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_permissions import Filters
@@ -269,7 +269,7 @@ async def fetch_plan_contents(
         repository, remote, contents, pasts, plan.local_contents, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
-    complete = await blocking.run(without_failed, repository, plan, fetched.failed)
+    complete = await blocking.run(exclude_failed_files, repository, plan, fetched.failed)
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.space_needed)
 
 

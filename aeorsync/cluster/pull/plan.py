@@ -118,7 +118,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     return PullPlan(entry_count, news, problems)
 
 
-def without_failed(repository: Repository, plan: PullPlan, failed: FailedFiles) -> ApplicablePlan:
+def exclude_failed_files(repository: Repository, plan: PullPlan, failed: FailedFiles) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _blocking_failures(repository, plan, failed)
     news: list[IncomingEntry] = []
