@@ -109,7 +109,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
                 raise BadRequestError(f"a page of changes holds more than {MAX_PAGE} entries")
             for key, data in items:
                 try:
-                    item = _read_item(repository, view, known, key, data, wanted)
+                    item = _classify_entry(repository, view, known, key, data, wanted)
                 except AeorError as error:
                     problems.append(Problem(format_tree_key(key), error.message))
                 else:
@@ -166,7 +166,7 @@ def _parse_items(part: bytes) -> list[KeyedEntry]:
         raise BadRequestError(f"a page of changes is not a list of entries: {error}") from error
 
 
-def _read_item(
+def _classify_entry(
     repository: Repository, view: View, known: Knowledge, key: bytes, data: bytes, wanted: Filter
 ) -> IncomingEntry | None:
     """Return what a peer's entry changes here; None if it changes nothing or is not wanted.
