@@ -166,7 +166,9 @@ class Member:
             self._context, self.holdings, self.guarantees, self.snapshot_trees
         )
         self.versionless = versionless
-        self.links = PeerConnectionRegistry(self._context, self.roster, self.dial_active_peers, versionless)
+        self.links = PeerConnectionRegistry(
+            self._context, self.roster, self.dial_active_peers, versionless
+        )
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
         self._watch = PresenceWatch(self.links.all.values, wall, defaults.detector.heartbeat_s)
         self._stack = AsyncExitStack()
@@ -420,7 +422,9 @@ class Member:
         """
         return [
             link.remote
-            for link in sorted(active_aeorsync_connections(self.links.all.values()), key=_latency_sort_key)
+            for link in sorted(
+                active_aeorsync_connections(self.links.all.values()), key=_latency_sort_key
+            )
             if link.remote is not None
             and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
         ]

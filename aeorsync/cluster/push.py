@@ -38,7 +38,7 @@ from aeorsync.cluster.feed import (
 )
 from aeorsync.cluster.peers.records import PeerConnectionStore, PushRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
-from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, CycleReport
+from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport, PeerContext
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
     MAX_BATCHES_IN_FLIGHT,
@@ -52,10 +52,10 @@ from aeorsync.cluster.pull.fetch import (
 from aeorsync.cluster.pull.plan import (
     MAX_RECORD_BYTES,
     ApplicablePlan,
-    PullPlan,
     Problem,
-    make_plan,
+    PullPlan,
     exclude_failed_files,
+    make_plan,
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash

@@ -29,8 +29,8 @@ import msgspec
 from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.pull.cycle import (
     NOTHING_PULLED,
-    PeerContext,
     CycleReport,
+    PeerContext,
     apply_entries,
     fetch_plan_contents,
     run_cycle,

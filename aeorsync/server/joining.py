@@ -32,10 +32,14 @@ from aeorsync.cluster.members.join import (
     MergeError,
     as_startup_errors,
     dialer,
-    redeem_code,
     obtain_token,
+    redeem_code,
 )
-from aeorsync.cluster.peers.records import PeerConnectionRecord, changed_fields, parse_peer_settings
+from aeorsync.cluster.peers.records import (
+    PeerConnectionRecord,
+    changed_fields,
+    parse_peer_settings,
+)
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens

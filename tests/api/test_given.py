@@ -41,9 +41,13 @@ class Linked(NoMember):
     def __init__(self, repository: Repository) -> None:
         self.roster = Roster(repository)
         nobody = cast("Any", None)
-        site = PeerConnectionContext(repository, self.node_id, FakeClock(), nobody, 60, random.random)
+        site = PeerConnectionContext(
+            repository, self.node_id, FakeClock(), nobody, 60, random.random
+        )
         self.links = PeerConnectionRegistry(site, self.roster, list, versionless_peers(repository))
-        self.link = PeerConnection(site, PeerConnectionRecord(id=1, address="http://edge", node_id=EDGE), nobody)
+        self.link = PeerConnection(
+            site, PeerConnectionRecord(id=1, address="http://edge", node_id=EDGE), nobody
+        )
         self.links.all[1] = self.link
 
     def change(self, *sync_paths: str) -> None:

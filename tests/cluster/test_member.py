@@ -258,7 +258,12 @@ async def test_notified_peer_removes_its_link_without_notifying_anyone(
     async with network.member(B) as member:
         assert (await member.forget_peer(2)).address == B
         assert await member.forget_peer(2) is None
-        assert member.peers() == peer.asked("/sync/leave") == PeerConnectionStore(ours).load_all() == []
+        assert (
+            member.peers()
+            == peer.asked("/sync/leave")
+            == PeerConnectionStore(ours).load_all()
+            == []
+        )
 
 
 # Triggers

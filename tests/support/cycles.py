@@ -3,7 +3,7 @@
 from random import Random
 
 from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import PeerContext, CycleReport, run_cycle
+from aeorsync.cluster.pull.cycle import CycleReport, PeerContext, run_cycle
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, delete, put_file
 from aeorsync.storage.repository import Repository
@@ -18,7 +18,9 @@ def context(target: Repository, peer: FakePeer, **link: object) -> PeerContext:
     return PeerContext(target, peer.remote(), record, target.head.node, database, 5)
 
 
-def cycle(target: Repository, peer: FakePeer, ahead: str | None = None, **link: object) -> CycleReport:
+def cycle(
+    target: Repository, peer: FakePeer, ahead: str | None = None, **link: object
+) -> CycleReport:
     """One cycle in which ``target`` pulls from ``peer``."""
     return run(run_cycle(context(target, peer, **link), ahead))
 

@@ -143,7 +143,9 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     report = CycleReport(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
-    for group in split_into_batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
+    for group in split_into_batches(
+        ((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS
+    ):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
             await blocking.run(_record_listed_paths, context, group, progress.listing)

@@ -59,7 +59,10 @@ from aeorsync.cluster.feed import (
 )
 from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
-from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS
+from aeorsync.cluster.links.status import (
+    HEARTBEAT_AFTER_RESPONSE_S,
+    VERSIONLESS_HEARTBEAT_INTERVALS,
+)
 from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, intersect_scopes
@@ -104,7 +107,12 @@ class AeordbSession:
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock
-        link.presence.record_heartbeat(max(HEARTBEAT_AFTER_RESPONSE_S, VERSIONLESS_HEARTBEAT_INTERVALS * link.context.sync_interval_s))
+        link.presence.record_heartbeat(
+            max(
+                HEARTBEAT_AFTER_RESPONSE_S,
+                VERSIONLESS_HEARTBEAT_INTERVALS * link.context.sync_interval_s,
+            )
+        )
         return reason
 
     async def exchange_files(self) -> None:
@@ -182,7 +190,10 @@ class AeordbPeers:
         await blocking.run(self._book.forget, link)
 
     async def tell(
-        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: VersionlessPullRequest
+        self,
+        links: Mapping[int, PeerConnection],
+        rights: WriteRights,
+        request: VersionlessPullRequest,
     ) -> DiffReply | VersionlessPullRequest:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         refuse_shared(self._repository.store)

@@ -45,7 +45,9 @@ async def decide(call: Call) -> Json[AbsenceReply]:
     request = await call.body(AbsenceRequest)
     member = call.node.member
     deletes = request.files == "delete"
-    deleted = await member.absence.apply_user_decision(deletes=deletes, author=call.caller.author_mark)
+    deleted = await member.absence.apply_user_decision(
+        deletes=deletes, author=call.caller.author_mark
+    )
     for peer in member.peers():
         member.wake_peer_connection(peer.node_id)
     return json_response(AbsenceReply(deleted))

@@ -169,7 +169,9 @@ class PeerPosition(msgspec.Struct, frozen=True):
     votes: bool
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
-    scope_fingerprint: str = ""  # fingerprint of this node's filters for it (`PeerScope.fingerprint`)
+    scope_fingerprint: str = (
+        ""  # fingerprint of this node's filters for it (`PeerScope.fingerprint`)
+    )
     direct_sources: Nodes = frozenset()  # the nodes that the peer pulls from directly
 
     def covers(self, seq: int, age: int) -> bool:

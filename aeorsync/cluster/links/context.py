@@ -1,7 +1,7 @@
 """The dependencies and settings that all links of a node share.
 
-A node has one `PeerConnectionContext`. Settings that change at run time, such as the sync interval, are
-updated in place, so every holder of the context sees the new value.
+A node has one `PeerConnectionContext`. Settings that change at run time, such as the sync
+interval, are updated in place, so every holder of the context sees the new value.
 """
 
 from collections.abc import Awaitable, Callable
@@ -46,5 +46,6 @@ class PeerConnectionContext:
     acknowledge: Callable[[PeerConnectionRecord, CycleReport], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
-    # Returns the nodes that this node pulls all changes from directly; set by `PeerConnectionRegistry`.
+    # Returns the nodes that this node pulls all changes from directly; set by
+    # `PeerConnectionRegistry`.
     direct_sources: Callable[[], set[int]] = set

@@ -1,7 +1,8 @@
 """One link to a peer: its stored record, its state, and its pull loop.
 
 `cluster.links.session` connects the link and passes the connection to a session, which implements
-the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides when a pull cycle runs:
+the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides when a pull
+cycle runs:
 
 - The first change notification of a burst starts a cycle immediately.
 - A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
@@ -22,7 +23,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
-from aeorsync.cluster.peers.sync_stats import PeerChanged, CycleStoppedError
+from aeorsync.cluster.peers.sync_stats import CycleStoppedError, PeerChanged
 from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
@@ -255,7 +256,9 @@ class PeerConnection:
 
     # Pulling
 
-    async def run_pull_loop(self, cycle: PullCycleRunner, pull_records: Callable[[], Awaitable[None]]) -> None:
+    async def run_pull_loop(
+        self, cycle: PullCycleRunner, pull_records: Callable[[], Awaitable[None]]
+    ) -> None:
         """Run a cycle on each notification, interval and user request, until a cycle fails.
 
         ``pull_records`` is called instead if automatic sync is off and no caller is waiting.
@@ -404,7 +407,9 @@ class FullPullTimer:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
-    def record_full_pull(self, record: PeerConnectionRecord, report: CycleReport, *, is_due: bool) -> bool:
+    def record_full_pull(
+        self, record: PeerConnectionRecord, report: CycleReport, *, is_due: bool
+    ) -> bool:
         """Record the result of a full pull; return whether the trees must be compared.
 
         A comparison is needed if the roots differ although neither changed for a whole interval

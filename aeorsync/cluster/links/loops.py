@@ -43,7 +43,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.peers.sync_stats import CycleStoppedError
-from aeorsync.cluster.pull.cycle import PeerContext, CycleReport, run_cycle
+from aeorsync.cluster.pull.cycle import CycleReport, PeerContext, run_cycle
 from aeorsync.cluster.push import PushReport, run_push
 from aeorsync.cluster.repair import RepairReport, run_repair
 from aeorsync.errors import AeorError, ConflictError, NotFoundError, UnavailableError
@@ -137,9 +137,13 @@ class PushLoop:
             await self._schedule_pushes(make_context)
             return
         with self._context.commits.listen(limit=_MAX_WAITING) as commits:
-            await task_group(self._watch_commits(commits, make_context), self._schedule_pushes(make_context))
+            await task_group(
+                self._watch_commits(commits, make_context), self._schedule_pushes(make_context)
+            )
 
-    async def _watch_commits(self, commits: Listener[Committed], make_context: ContextFactory) -> None:
+    async def _watch_commits(
+        self, commits: Listener[Committed], make_context: ContextFactory
+    ) -> None:
         async for batch in commits:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
@@ -219,12 +223,16 @@ class PushLoop:
         if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
         if is_whole and peer.wants_knowledge:
-            self._knowledge_due_at = asyncio.get_running_loop().time() + self._context.knowledge_interval_s
+            self._knowledge_due_at = (
+                asyncio.get_running_loop().time() + self._context.knowledge_interval_s
+            )
         if is_whole:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial
         has_mark = is_behind and pushed.final_cursor is not None
-        self._partial_position = (peer.link, pushed.final_cursor) if has_mark and pushed.final_cursor else None
+        self._partial_position = (
+            (peer.link, pushed.final_cursor) if has_mark and pushed.final_cursor else None
+        )
         if pushed.problem_summary is not None or is_whole:
             self.error = pushed.problem_summary
         if is_whole and not self._is_idle and self.error is None:

@@ -83,7 +83,9 @@ class Mesh:
         while True:
             self._disconnect_revoked()
             linked = (link.record.node_id for link in self._links.all.values())
-            await self._roster.restore_former_members([node for node in linked if node is not None])
+            await self._roster.restore_former_members(
+                [node for node in linked if node is not None]
+            )
             await self._replace_leaving_peers()
             for node_id in await self._roster.removed_ids():
                 while await self._links.remove_by_node_id(node_id) is not None:
@@ -116,7 +118,9 @@ class Mesh:
         linked = {link.record.node_id for link in self._links.all.values()}
         if None in linked or linked & staying:
             return
-        others = await self._roster.auto_connectable_ids(staying & await self._roster.unfiltered_group())
+        others = await self._roster.auto_connectable_ids(
+            staying & await self._roster.unfiltered_group()
+        )
         successor = min(others | {self._context.node_id})
         if successor == self._context.node_id:
             return
@@ -213,7 +217,9 @@ class Mesh:
 
     # Members without a link
 
-    async def _connect_due_members(self, wanted: set[int], callers: set[int], members: int) -> float:
+    async def _connect_due_members(
+        self, wanted: set[int], callers: set[int], members: int
+    ) -> float:
         """Try to link to the members that are due; return the seconds until the next is due."""
         now = asyncio.get_running_loop().time()
         spread = STAGGER_PER_MEMBER_S * members * self._context.jitter()

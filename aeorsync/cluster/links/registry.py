@@ -173,7 +173,11 @@ class PeerConnectionRegistry:
         ``changes`` are fields of the record; ``node_id`` is None if no node answers there.
         """
         async with self._lock:
-            link = self._find_by_address(address) if node_id is None else self._find_by_node_or_address(address, node_id)
+            link = (
+                self._find_by_address(address)
+                if node_id is None
+                else self._find_by_node_or_address(address, node_id)
+            )
             if link is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
@@ -291,7 +295,9 @@ class PeerConnectionRegistry:
                 if unanswered or not known.is_active:
                     settings |= _safe_address_changes(known.record, address)
                 await self._apply_changes(known, settings)
-            elif node_id in await self._roster.auto_connectable_ids(await self._roster.current_ids()):
+            elif node_id in await self._roster.auto_connectable_ids(
+                await self._roster.current_ids()
+            ):
                 await self._add(address, settings, node_id)
             for link in here:
                 if link in unanswered or (link is not known and self._is_abandoned(link)):
@@ -395,9 +401,9 @@ class PeerDiscovery:
 
     The first candidates are the address that the node sent when it last connected
     (`wire.headers.CALLER_URL_HEADER`), the addresses that it publishes to all members
-    (`storage.records.node_facts`), and its previous addresses (`PeerConnectionRecord.others`). Next come the
-    addresses at which active peers reach it, and those that other nodes have vacated, because
-    addresses get swapped and reused.
+    (`storage.records.node_facts`), and its previous addresses (`PeerConnectionRecord.others`).
+    Next come the addresses at which active peers reach it, and those that other nodes have
+    vacated, because addresses get swapped and reused.
 
     A peer that has switched to HTTPS closes ``http`` connections. Its address is then also tried
     with ``https``.
@@ -407,7 +413,9 @@ class PeerDiscovery:
     addresses could then eavesdrop.
     """
 
-    def __init__(self, context: PeerConnectionContext, helpers: Callable[[], list[PeerClient]]) -> None:
+    def __init__(
+        self, context: PeerConnectionContext, helpers: Callable[[], list[PeerClient]]
+    ) -> None:
         self._context = context
         self._dial_active_peers = helpers
         self._observed_addresses: dict[int, str] = {}
@@ -440,7 +448,8 @@ class PeerDiscovery:
         found = await self._probe_addresses(node_id, known)
         if found is None:
             more = _without_downgrades(
-                best, [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACATED_ADDRESSES]]
+                best,
+                [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACATED_ADDRESSES]],
             )
             found = await self._probe_addresses(node_id, [one for one in more if one not in known])
         return found
@@ -483,7 +492,11 @@ async def _query_peer_for_address(helper: PeerClient, node_id: int) -> str | Non
         )
         members = msgspec.json.decode(response, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
-        return None if address is None else _replace_loopback_host(helper.address, parse_address(address))
+        return (
+            None
+            if address is None
+            else _replace_loopback_host(helper.address, parse_address(address))
+        )
     except (AeorError, *DECODE_ERRORS):
         return None
 
@@ -528,7 +541,9 @@ async def set_remote_direction(remote: PeerClient, node_id: int, direction: str)
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(context: PeerConnectionContext, record: PeerConnectionRecord) -> PeerConnectionRemoval:
+async def notify_removal(
+    context: PeerConnectionContext, record: PeerConnectionRecord
+) -> PeerConnectionRemoval:
     """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:

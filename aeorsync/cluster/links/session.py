@@ -33,7 +33,13 @@ from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
-from aeorsync.cluster.pull.cycle import PeerContext, PullState, CycleReport, recorded_cursor, run_cycle
+from aeorsync.cluster.pull.cycle import (
+    CycleReport,
+    PeerContext,
+    PullState,
+    recorded_cursor,
+    run_cycle,
+)
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
     ClockEstimate,
@@ -104,9 +110,13 @@ that are left, since their writers may have left the cluster."""
 _log = get_logger(__name__)
 
 
-async def keep_connected(link: PeerConnection, find: AddressFinder, versionless: VersionlessPeers) -> None:
+async def keep_connected(
+    link: PeerConnection, find: AddressFinder, versionless: VersionlessPeers
+) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
-    mark = await blocking.run(PeerConnectionStore(link.context.repository).pull_position, link.record)
+    mark = await blocking.run(
+        PeerConnectionStore(link.context.repository).pull_position, link.record
+    )
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.record_connection_attempt()
@@ -208,7 +218,9 @@ class NodeSession:
                 link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
                 self._reporter.run(self._remote),
-                rewrite_future_versions_once(context.repository, context.wall, is_forced=link.is_forced),
+                rewrite_future_versions_once(
+                    context.repository, context.wall, is_forced=link.is_forced
+                ),
             )
         finally:
             link.presence.record_disconnect()
@@ -370,14 +382,20 @@ class NodeSession:
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin()
-        report = await context.stats.run_and_record(peer.link, "pull", cycle, peer.progress, tell=peer.tell)
+        report = await context.stats.run_and_record(
+            peer.link, "pull", cycle, peer.progress, tell=peer.tell
+        )
         if ahead is None and not report.is_partial:
             self._wants_echo = False
             if asks_knowledge:
-                self._knowledge_due_at = asyncio.get_running_loop().time() + context.knowledge_interval_s
+                self._knowledge_due_at = (
+                    asyncio.get_running_loop().time() + context.knowledge_interval_s
+                )
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             acknowledgement = await context.acknowledge(peer.link, report)
-            acknowledgement = msgspec.structs.replace(acknowledgement, hears=sorted(context.direct_sources()))
+            acknowledgement = msgspec.structs.replace(
+                acknowledgement, hears=sorted(context.direct_sources())
+            )
             self._reporter.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
@@ -491,7 +509,10 @@ class CycleReporter:
             with suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_DELAY_S):
                     await self._is_urgent.wait()
-            acknowledgement, body = self._pending_ack, CyclesTold(list(self._waiting), self._pending_ack)
+            acknowledgement, body = (
+                self._pending_ack,
+                CyclesTold(list(self._waiting), self._pending_ack),
+            )
             self._waiting.clear()
             self._pending_ack = None
             self._has_some.clear()
@@ -514,7 +535,9 @@ class CycleReporter:
                 self._sent_ack = acknowledgement or self._sent_ack
 
 
-async def rewrite_future_versions_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
+async def rewrite_future_versions_once(
+    repository: Repository, wall: WallClock, *, is_forced: bool
+) -> None:
     """Rewrite versions from the future, once a peer's clock agrees with this node's.
 
     `storage.maintenance.future_versions` selects and rewrites these versions.

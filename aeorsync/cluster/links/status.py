@@ -71,7 +71,9 @@ class PeerConnectionStatus:
         self._is_trying = False
         self._reason: str | None = "paused" if is_paused else "not tried yet"
 
-    def step(self, record: PeerConnectionRecord, event: ConnectionEvent, reason: str | None = None) -> None:
+    def step(
+        self, record: PeerConnectionRecord, event: ConnectionEvent, reason: str | None = None
+    ) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.
 
         ``reason`` says why the link is not active afterwards, or would not be if not forced.
@@ -119,7 +121,9 @@ class PeerConnectionStatus:
         """Record that this node applied a complete push from the peer, even an empty one."""
         self.offered_at = self._wall.now_ms()
 
-    def record_space_needed(self, record: PeerConnectionRecord, awaited: int, *, is_whole: bool) -> None:
+    def record_space_needed(
+        self, record: PeerConnectionRecord, awaited: int, *, is_whole: bool
+    ) -> None:
         """Record the disk space needed for the files that a cycle skipped on a full disk.
 
         Unless the cycle began at the recorded cursor (``is_whole``), the files that earlier cycles

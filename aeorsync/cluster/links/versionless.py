@@ -42,12 +42,15 @@ class VersionlessPeers(Protocol):
     async def connect(self, link: PeerConnection, remote: PeerClient) -> PeerSession:
         """Identify the node at the address of a link, and start a session.
 
-        Sets `PeerConnection.versionless` until the connection ends. Raises AeorError if no compatible node
-        responds.
+        Sets `PeerConnection.versionless` until the connection ends. Raises AeorError if no
+        compatible node responds.
         """
 
     async def tell(
-        self, links: Mapping[int, PeerConnection], rights: WriteRights, request: VersionlessPullRequest
+        self,
+        links: Mapping[int, PeerConnection],
+        rights: WriteRights,
+        request: VersionlessPullRequest,
     ) -> DiffReply | VersionlessPullRequest:
         """Return the response to a request.
 

@@ -156,7 +156,9 @@ class MissedDeletionGuard:
 
     async def begin(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
-        self._is_from_other_cluster = bool(await blocking.run(FROM_OTHER_CLUSTER.read, self._repository))
+        self._is_from_other_cluster = bool(
+            await blocking.run(FROM_OTHER_CLUSTER.read, self._repository)
+        )
         if self._retention_s is not None or self._is_from_other_cluster:
             self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._record_start_without_contact)
@@ -166,7 +168,11 @@ class MissedDeletionGuard:
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if self._missed_deletions is not None or self._is_from_other_cluster or self._was_offline_too_long() != self.may_sync:
+        if (
+            self._missed_deletions is not None
+            or self._is_from_other_cluster
+            or self._was_offline_too_long() != self.may_sync
+        ):
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.may_sync:
             await self._resume_syncing("the absence was caused by a wrong clock")
@@ -202,7 +208,9 @@ class MissedDeletionGuard:
         if self._missed_deletions is None:
             return Return(since, None, (), self._is_from_other_cluster)
         paths = [from_key(key) for key in self._missed_deletions]
-        return Return(since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_from_other_cluster)
+        return Return(
+            since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_from_other_cluster
+        )
 
     async def require_may_sync(self, *, for_node: bool = False) -> None:
         """Raise AwayError if this node may not sync yet with a client or another node.
@@ -239,7 +247,9 @@ class MissedDeletionGuard:
             remote = dial()
             remote.connection.look_only()
             try:
-                found = await find_missed_deletions(self._repository, remote, apart=self._is_from_other_cluster)
+                found = await find_missed_deletions(
+                    self._repository, remote, apart=self._is_from_other_cluster
+                )
             finally:
                 await remote.close()
             await self._handle_peer_findings(node_id, found)
@@ -268,15 +278,21 @@ class MissedDeletionGuard:
         count = await blocking.run(self._delete_entries, found, author) if deletes else 0
         if not deletes:
             await blocking.run(self._revive_entries, found)
-        await self._resume_syncing("resolved by a user", deleted=count, returned=len(found) - count)
+        await self._resume_syncing(
+            "resolved by a user", deleted=count, returned=len(found) - count
+        )
         return count
 
     async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
-        if self._missed_deletions is not None or (self.may_sync and not self._is_peer_contact_overdue()):
+        if self._missed_deletions is not None or (
+            self.may_sync and not self._is_peer_contact_overdue()
+        ):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
-        self._missed_deletions = files or None  # set now, so that no other peer's response ends the absence
+        self._missed_deletions = (
+            files or None
+        )  # set now, so that no other peer's response ends the absence
         self.may_sync = self.may_sync and not files
         try:
             await blocking.run(self._apply_findings, found, system, files)
@@ -352,7 +368,11 @@ class MissedDeletionGuard:
 
     def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
-        return self._other_members() if PeerConnectionStore(self._repository).load_all() else frozenset()
+        return (
+            self._other_members()
+            if PeerConnectionStore(self._repository).load_all()
+            else frozenset()
+        )
 
     def _other_members(self) -> frozenset[int]:
         members = Members(self._repository).all().values()
@@ -384,7 +404,9 @@ class MissedDeletionGuard:
         seen = _DELETION_VECTORS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
         for at in range(0, len(items), _BATCH):
-            self._repository.commit(partial(_supersede_deletions, items[at : at + _BATCH])).result()
+            self._repository.commit(
+                partial(_supersede_deletions, items[at : at + _BATCH])
+            ).result()
 
 
 def end_absence(repository: Repository) -> None:
@@ -492,7 +514,11 @@ async def _compare_once(
     found = MissedDeletions(is_reliable=is_sure)
     decide = partial(decide_outcome, apart=apart)
     await _diff_tree_with_peer(
-        repository, remote, lives, partial(_collect_one_sided_entries, found, known, ours, decide), which=0
+        repository,
+        remote,
+        lives,
+        partial(_collect_one_sided_entries, found, known, ours, decide),
+        which=0,
     )
     if found.entries or apart:
         take = partial(_collect_peer_tombstones, found, known, decide)
@@ -592,7 +618,9 @@ async def _diff_tree_with_peer(
         await blocking.run(compare, bodies)
 
 
-async def _iter_peer_tree_nodes(remote: PeerClient, descent: RemoteTreeWalk) -> AsyncIterator[dict[bytes, bytes]]:
+async def _iter_peer_tree_nodes(
+    remote: PeerClient, descent: RemoteTreeWalk
+) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.needed_node_ids(_NODES_PER_REQUEST):
         response = await remote.fetch_tree_nodes(names)
         if response.missing:

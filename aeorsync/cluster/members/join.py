@@ -342,7 +342,11 @@ def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: s
     ]
     if contents.other_members or contents.linked:
         known = ", ".join(contents.linked[:_MAX_LISTED_PEERS]) or "the other nodes"
-        more = f" and {len(contents.linked) - _MAX_LISTED_PEERS} more" if contents.linked[_MAX_LISTED_PEERS:] else ""
+        more = (
+            f" and {len(contents.linked) - _MAX_LISTED_PEERS} more"
+            if contents.linked[_MAX_LISTED_PEERS:]
+            else ""
+        )
         lines.append(
             f"The current peers ({known}{more}) are cut off until each of them joins, too."
         )

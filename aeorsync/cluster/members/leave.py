@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.members.absence import NO_CONTACT_SINCE, end_absence
-from aeorsync.cluster.peers.records import PeerConnectionStore, DisconnectedNodes
+from aeorsync.cluster.peers.records import DisconnectedNodes, PeerConnectionStore
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key

@@ -153,7 +153,9 @@ class TombstonePolls:
             return
         before = {} if published is None else published.held
         held = {
-            one.id: before.get(one.id) or self._local_path_states(one) for one in queries if one.tombstones
+            one.id: before.get(one.id) or self._local_path_states(one)
+            for one in queries
+            if one.tombstones
         }
         replies = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
         if replies != published:
@@ -255,7 +257,9 @@ class TombstonePolls:
 
 
 def can_poll(
-    unacknowledged: frozenset[int], members: frozenset[int], replies: Mapping[int, TombstoneReplies]
+    unacknowledged: frozenset[int],
+    members: frozenset[int],
+    replies: Mapping[int, TombstoneReplies],
 ) -> bool:
     """Whether the replies of the members that have not acknowledged a tombstone count."""
     knowing = members - unacknowledged

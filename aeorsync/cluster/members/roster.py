@@ -155,7 +155,9 @@ class Roster:
         known = await self.members()
         if not known.keys() >= {*pair}:
             await blocking.run(self._records.write, pair)
-            self._cached_generation = 0  # members of a cluster that this node had left may count again
+            self._cached_generation = (
+                0  # members of a cluster that this node had left may count again
+            )
         if not self.facts.is_told:
             await blocking.run(self.facts.tell)
 
@@ -319,7 +321,9 @@ class RejectionState:
         if kind is None or f"node {self._node_id} " not in error.told:
             return
         if self.reason is None:
-            _log.error("this node no longer accepts writes", reason=_REJECTION_REASONS[kind], said_by=peer)
+            _log.error(
+                "this node no longer accepts writes", reason=_REJECTION_REASONS[kind], said_by=peer
+            )
         until = error.details.get("revoked_until")
         if isinstance(until, int):
             await blocking.run(self._record_revocation, until)

@@ -168,16 +168,14 @@ class TombstoneCollector:
     def _poll(self, plan: TombstoneDropPlan) -> int:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.reply_to_queries()
-        free = [
-            (one.key, one.entry) for one in self._polls.advance(plan.pollable, plan.members)
-        ]
-        if (
-            abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
-            and not plan.pollable
-        ):
+        free = [(one.key, one.entry) for one in self._polls.advance(plan.pollable, plan.members)]
+        if abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms and not plan.pollable:
             self._polls.kept.clear()
             self._kept_since = self._wall.now_ms()
-        batches = (free[at : at + TOMBSTONES_PER_COMMIT] for at in range(0, len(free), TOMBSTONES_PER_COMMIT))
+        batches = (
+            free[at : at + TOMBSTONES_PER_COMMIT]
+            for at in range(0, len(free), TOMBSTONES_PER_COMMIT)
+        )
         return sum(self._repository.remove_tombstones(batch).result() for batch in batches)
 
     def _plan(self) -> TombstoneDropPlan:

@@ -63,5 +63,7 @@ async def process_purges_periodically(repository: Repository, purging: PurgeWork
                 pause_s = backoff(failures, PURGE_RETRY_S, _MAX_RETRY_S, jitter=1)
             else:
                 failures = 0
-                pause_s = min(PURGE_RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
+                pause_s = min(
+                    PURGE_RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop.time() - began))
+                )
         await asyncio.sleep(pause_s)

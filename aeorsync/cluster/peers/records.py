@@ -1,8 +1,8 @@
 """The stored record of a link, the validation of its settings, and its state in the API.
 
-`PeerConnectionStore` stores the records with their pull and push positions. `parse_peer_settings` validates
-the settings in a request. `DisconnectedNodes` remembers the links that a user removed, so that the
-mesh does not recreate them.
+`PeerConnectionStore` stores the records with their pull and push positions. `parse_peer_settings`
+validates the settings in a request. `DisconnectedNodes` remembers the links that a user removed,
+so that the mesh does not recreate them.
 """
 
 from collections.abc import Callable, Sequence
@@ -180,7 +180,9 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
     sync_paths: tuple[str, ...] | None  # `PeerConnectionRecord.sync_paths` during these pulls
     cursor: str
     synced_at: int  # in milliseconds since the Unix epoch
-    excludes: tuple[str, ...] | None = None  # `PeerConnectionRecord.effective_excludes` during these pulls
+    excludes: tuple[str, ...] | None = (
+        None  # `PeerConnectionRecord.effective_excludes` during these pulls
+    )
 
     def can_resume(self, link: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""
@@ -227,7 +229,9 @@ class PeerConnectionStore:
     def load_all(self) -> list[PeerConnectionRecord]:
         """Return all links, oldest first."""
         notes = _LINKS.all(self._repository).values()
-        return sorted(map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id))
+        return sorted(
+            map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id)
+        )
 
     def save(self, link: PeerConnectionRecord) -> None:
         """Store a link; durable on return. BadRequestError if it has too many filters."""
@@ -264,7 +268,11 @@ class PeerConnectionStore:
 
 def _record_from_fields(fields: dict[str, Any]) -> PeerConnectionRecord:
     if "form" not in fields:
-        fields = {name: value for name, value in fields.items() if _LEGACY_UNSET_VALUES.get(name) != value}
+        fields = {
+            name: value
+            for name, value in fields.items()
+            if _LEGACY_UNSET_VALUES.get(name) != value
+        }
     return msgspec.convert(fields, PeerConnectionRecord)
 
 

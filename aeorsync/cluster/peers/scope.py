@@ -115,7 +115,9 @@ def intersect_scopes(links: Sequence[PeerConnectionRecord]) -> PeerScope:
     return _cached_scope((next(iter(included), None), tuple(excluded) or None))
 
 
-def filters_allow_path_from(node_id: int, path: str, links: Sequence[PeerConnectionRecord]) -> bool:
+def filters_allow_path_from(
+    node_id: int, path: str, links: Sequence[PeerConnectionRecord]
+) -> bool:
     """Whether the filters of both ends let a path pass from a node to this one.
 
     Without a link to that node, the path may come over any link.
@@ -177,7 +179,9 @@ UNRESTRICTED_WRITE_RIGHTS: Final = WriteRights(0)
 
 
 @lru_cache(256)
-def _restrict_record_to_rights(link: PeerConnectionRecord, rights: Filters, others: Filters) -> PeerConnectionRecord:
+def _restrict_record_to_rights(
+    link: PeerConnectionRecord, rights: Filters, others: Filters
+) -> PeerConnectionRecord:
     """Return a link that also has the filter ``rights``.
 
     ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving
@@ -196,4 +200,6 @@ def _scope_with_rights(
 ) -> PeerScope:
     if rights == EVERYTHING:
         return PeerScope(paths, excludes)
-    return PeerScope(*intersect_filters((paths, excludes), rights), original_filters=(paths, excludes))
+    return PeerScope(
+        *intersect_filters((paths, excludes), rights), original_filters=(paths, excludes)
+    )

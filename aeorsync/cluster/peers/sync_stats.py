@@ -266,7 +266,9 @@ class SyncStats:
             if (run := self._running_cycle(peer, direction)) and run[1].stop()
         ]
 
-    def _running_cycle(self, peer: int, direction: Direction) -> tuple[int, CycleProgressTracker] | None:
+    def _running_cycle(
+        self, peer: int, direction: Direction
+    ) -> tuple[int, CycleProgressTracker] | None:
         return self._running.get((peer, direction))
 
     async def run_and_record(
@@ -340,7 +342,11 @@ class SyncStats:
         )
 
     async def _record_failure(
-        self, link: PeerConnectionRecord, direction: Direction, rows: list[int], error: BaseException
+        self,
+        link: PeerConnectionRecord,
+        direction: Direction,
+        rows: list[int],
+        error: BaseException,
     ) -> None:
         peer = link.peer_id
         sums = self._count_cycle(peer, direction, "failed")
@@ -352,7 +358,11 @@ class SyncStats:
             self.publish("syncs_failed", failed)
 
     async def _record_report(
-        self, link: PeerConnectionRecord, direction: Direction, rows: list[int], report: CycleCounts
+        self,
+        link: PeerConnectionRecord,
+        direction: Direction,
+        rows: list[int],
+        report: CycleCounts,
     ) -> None:
         peer = link.peer_id
         status: Status = "success" if report.problem_summary is None else "partial"

@@ -76,7 +76,10 @@ class Holdings:
     """Exchanges storage confirmations with other nodes. Belongs to one event loop."""
 
     def __init__(
-        self, repository: Repository, links: Callable[[], Mapping[int, PeerConnection]], wall: WallClock
+        self,
+        repository: Repository,
+        links: Callable[[], Mapping[int, PeerConnection]],
+        wall: WallClock,
     ) -> None:
         self.repository = repository
         self.links = links

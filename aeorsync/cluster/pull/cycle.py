@@ -26,10 +26,10 @@ from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
     ApplicablePlan,
     IncomingEntry,
-    PullPlan,
     Problem,
-    make_plan,
+    PullPlan,
     exclude_failed_files,
+    make_plan,
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_permissions import Filters
@@ -84,12 +84,17 @@ class CycleReport(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} rejected, first {first.path}: {first.text}"
 
-    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int) -> "CycleReport":
+    def with_page(
+        self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int
+    ) -> "CycleReport":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
             told=self.told + entries_sent,
-            skipped=self.skipped + entries_sent - len(complete.new_entries) - len(complete.problems),
+            skipped=self.skipped
+            + entries_sent
+            - len(complete.new_entries)
+            - len(complete.problems),
             changed=self.changed + applied.changed,
             files=self.files + applied.files,
             conflicts=self.conflicts + applied.conflicts,
@@ -186,7 +191,9 @@ async def run_cycle(
     return report
 
 
-async def _iter_diff_pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[DiffPage, None]:
+async def _iter_diff_pages(
+    context: PeerContext, cursor: str | None
+) -> AsyncGenerator[DiffPage, None]:
     """Yield pages of the entries that changed at the peer since a cursor."""
     has_more = True
     while has_more:
@@ -244,7 +251,9 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     return page
 
 
-def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[PullPlan, InlineFiles]:
+def _plan_page(
+    repository: Repository, page: DiffPage, wanted: Filter
+) -> tuple[PullPlan, InlineFiles]:
     """Plan a page, and store the files that were sent inline with it. Blocking."""
     plan = make_plan(repository, page.parts, wanted)
     return plan, store_inline(repository, plan.needed_contents, page.chunks, plan.local_contents)
@@ -263,14 +272,19 @@ async def fetch_plan_contents(
         progress.remaining_bytes = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
     pasts = {
-        content: item.delta_base for item in plan.new_entries for content in item.contents if item.delta_base
+        content: item.delta_base
+        for item in plan.new_entries
+        for content in item.contents
+        if item.delta_base
     }
     fetched = await fetch_contents(
         repository, remote, contents, pasts, plan.local_contents, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await blocking.run(exclude_failed_files, repository, plan, fetched.failed)
-    return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.space_needed)
+    return ApplicablePlan(
+        complete.new_entries, complete.problems, chunks, size, fetched.space_needed
+    )
 
 
 async def apply_entries(context: PeerContext, new_entries: list[IncomingEntry]) -> MergeCounts:
@@ -309,7 +323,9 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
     recorded = context.state.recorded
     if recorded is None:
-        recorded = await blocking.run(PeerConnectionStore(context.repository).pull_position, context.link)
+        recorded = await blocking.run(
+            PeerConnectionStore(context.repository).pull_position, context.link
+        )
         context.state.recorded = recorded
     return (
         recorded.cursor

@@ -1,7 +1,8 @@
 """Fetches files from a peer, chunk by chunk, and verifies every chunk and every file.
 
 1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
-2. *Fetch* them from the peer, `MAX_BATCHES_IN_FLIGHT` batches at a time, and store each chunk whose bytes
+2. *Fetch* them from the peer, `MAX_BATCHES_IN_FLIGHT` batches at a time, and store each chunk
+whose bytes
    match its id.
 3. Repeat from 1 until nothing is missing.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
@@ -118,7 +119,9 @@ async def fetch_manifests(
     """
     space = SpaceCheck(repository, contents)
     for group in group_by_size(contents):
-        download = _GroupDownload(repository, remote, group, space, set(group), {}, CycleProgressTracker())
+        download = _GroupDownload(
+            repository, remote, group, space, set(group), {}, CycleProgressTracker()
+        )
         await download.run(needs_data=False)
 
 
@@ -134,7 +137,9 @@ class SpaceCheck:
         """The files in ``ours`` are records of the cluster."""
         # Free bytes needed for the smallest file that did not fit; 0 if all fitted.
         self.smallest_space_needed = 0
-        self.has_only_cluster_records = False  # whether only records of the cluster are being fetched
+        self.has_only_cluster_records = (
+            False  # whether only records of the cluster are being fetched
+        )
         self._repository = repository
         self._ours = ours
         self._refused: set[Content] = set()
@@ -261,7 +266,11 @@ class _GroupDownload:
         bad: dict[bytes, str] = {}
 
         async def take(chunks: list[Chunk | Delta]) -> None:
-            store = partial(store_received_chunks, are_plain=are_plain, is_ours=self.space.has_only_cluster_records)
+            store = partial(
+                store_received_chunks,
+                are_plain=are_plain,
+                is_ours=self.space.has_only_cluster_records,
+            )
             received = await blocking.run(store, self.repository, chunks, singles, hashes)
             self.verified.update(received.verified)
             bad.update(received.bad)

@@ -91,7 +91,9 @@ class ApplicablePlan(msgspec.Struct, frozen=True):
     space_needed: int = 0
 
 
-def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> PullPlan:
+def make_plan(
+    repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER
+) -> PullPlan:
     """Classify the entries of a page as new, invalid or already known. Blocking.
 
     Entries that ``wanted`` excludes are skipped, even if the peer sent them. Raises
@@ -118,7 +120,9 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     return PullPlan(entry_count, news, problems)
 
 
-def exclude_failed_files(repository: Repository, plan: PullPlan, failed: FailedFiles) -> ApplicablePlan:
+def exclude_failed_files(
+    repository: Repository, plan: PullPlan, failed: FailedFiles
+) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _blocking_failures(repository, plan, failed)
     news: list[IncomingEntry] = []
@@ -147,11 +151,11 @@ def _blocking_failures(repository: Repository, plan: PullPlan, failed: FailedFil
         if not placement.is_limited_at(item.key)
         for content in item.contents
     }
-    absent = {c for c in failed if c not in everywhere and _is_absent(repository, c)}
+    absent = {c for c in failed if c not in everywhere and _lacks_chunks(repository, c)}
     return {content: reason for content, reason in failed.items() if content not in absent}
 
 
-def _is_absent(repository: Repository, content: Content) -> bool:
+def _lacks_chunks(repository: Repository, content: Content) -> bool:
     """Return whether a file lacks chunks here, but is not known to break any rule."""
     try:
         return bool(repository.chunks_to_fetch([content])[0])

@@ -8,7 +8,12 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, RemovalSide, DisconnectedNodes
+from aeorsync.cluster.peers.records import (
+    DisconnectedNodes,
+    PeerConnectionRecord,
+    PeerConnectionStore,
+    RemovalSide,
+)
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -129,7 +134,9 @@ async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
     ours: Repository, network: Network
 ) -> None:
     Members(ours).write([5, 6])
-    PeerConnectionStore(ours).save(PeerConnectionRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
+    PeerConnectionStore(ours).save(
+        PeerConnectionRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",))
+    )
     async with network.member(B, facts=ME) as member:
         await looked(ours, network)
         say(ours, 5, linked=(1, 6))

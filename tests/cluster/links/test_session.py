@@ -73,7 +73,10 @@ async def test_broken_connection_restarts_with_a_honeymoon(
             peer.tell()
         await until(lambda: peer.count("/sync/clock") >= INITIAL_CLOCK_PROBES)
         paths = [request.path for request in peer.requests]
-        assert paths[paths.index("/sync/clock") :][:INITIAL_CLOCK_PROBES] == ["/sync/clock"] * INITIAL_CLOCK_PROBES
+        assert (
+            paths[paths.index("/sync/clock") :][:INITIAL_CLOCK_PROBES]
+            == ["/sync/clock"] * INITIAL_CLOCK_PROBES
+        )
         peer.status.clear()
         put(peer.repository, "/a", b"one")
         link.wake()

@@ -9,7 +9,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER, RELIABLE_PEER_WAIT_S, MissedDeletionGuard, MissedDeletions
+from aeorsync.cluster.members.absence import (
+    FROM_OTHER_CLUSTER,
+    RELIABLE_PEER_WAIT_S,
+    MissedDeletionGuard,
+    MissedDeletions,
+)
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -62,7 +67,9 @@ class Returning:
 def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
     made = Returning()
     monkeypatch.setattr(
-        absence, "find_missed_deletions", AsyncMock(side_effect=lambda *_, **__: made.answers.pop(0))
+        absence,
+        "find_missed_deletions",
+        AsyncMock(side_effect=lambda *_, **__: made.answers.pop(0)),
     )
     with closing(made.repository):
         yield made
@@ -134,7 +141,10 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
     with pytest.raises(AwayError) as caught:
         await away.require_may_sync()
     assert "/x" not in caught.value.message  # the caller may lack access to it
-    assert (await away.apply_user_decision(deletes=True, author=7), files(node.repository)) == (1, {})
+    assert (await away.apply_user_decision(deletes=True, author=7), files(node.repository)) == (
+        1,
+        {},
+    )
     assert dots.author_mark(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
     with pytest.raises(ConflictError):
         await away.apply_user_decision(deletes=True)
@@ -142,7 +152,9 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
 
 async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: Returning) -> None:
     def delete(_: object) -> int:
-        wait_until(lambda: away._missed_deletions)  # the first check is still running when the second ends
+        wait_until(
+            lambda: away._missed_deletions
+        )  # the first check is still running when the second ends
         return 0
 
     away = await node.start()

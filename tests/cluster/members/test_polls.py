@@ -7,7 +7,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import Phase, given, settings
 
-from aeorsync.cluster.members.polls import REPLIES_FOLDER, QUERIES_FOLDER
+from aeorsync.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
 from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.cluster.members.conftest import AGE_MS, graves, nodes, opened, perform, rounds
@@ -155,7 +155,12 @@ STEPS = st.lists(
         st.tuples(st.just("write"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS), NODES),
         st.tuples(st.just("delete"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS)),
         st.tuples(st.just("cycle"), NODES, NODES),
-        st.tuples(st.just("part"), NODES, NODES, st.sampled_from([*PARTS, QUERIES_FOLDER, REPLIES_FOLDER])),
+        st.tuples(
+            st.just("part"),
+            NODES,
+            NODES,
+            st.sampled_from([*PARTS, QUERIES_FOLDER, REPLIES_FOLDER]),
+        ),
         st.tuples(st.just("narrow"), st.integers(1, 2), TERMS),
         st.tuples(st.just("grow old")),
         st.tuples(st.just("tend"), NODES),

@@ -5,7 +5,12 @@ from datetime import UTC, datetime
 import pytest
 
 from aeorsync.api.web import problems
-from aeorsync.cluster.members.roster import RUN_EXPIRY_S, LATE_REQUEST_GRACE_S, DuplicateNodes, RejectionState
+from aeorsync.cluster.members.roster import (
+    LATE_REQUEST_GRACE_S,
+    RUN_EXPIRY_S,
+    DuplicateNodes,
+    RejectionState,
+)
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey

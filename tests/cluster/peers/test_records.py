@@ -98,7 +98,9 @@ def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> Non
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
     book = PeerConnectionStore(ours)
     first = PeerConnectionRecord(id=9, address="http://a", added_at=1)
-    second = PeerConnectionRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
+    second = PeerConnectionRecord(
+        id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2
+    )
     book.save(second)
     book.save(first)
     assert book.load_all() == [first, second]
@@ -128,6 +130,8 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
 
 
 def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
-    link = PeerConnectionRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
+    link = PeerConnectionRecord(
+        id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0
+    )
     PeerConnectionStore(ours).save(link)
     assert PeerConnectionStore(ours).load_all() == [link]

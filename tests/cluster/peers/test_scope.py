@@ -5,7 +5,13 @@ from collections.abc import Mapping
 import pytest
 
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope, WriteRights, scope_for_node
+from aeorsync.cluster.peers.scope import (
+    ALL_PATHS,
+    UNRESTRICTED_WRITE_RIGHTS,
+    PeerScope,
+    WriteRights,
+    scope_for_node,
+)
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import Policy, PolicyTable
@@ -17,15 +23,25 @@ PUBLIC = ("/public/**",)
 NOTHING = PeerScope(excludes=("/**",))
 
 
-def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None) -> PeerConnectionRecord:
+def link(
+    node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None
+) -> PeerConnectionRecord:
     terms = dict(zip(("sync_paths", "excludes"), filters, strict=False))
-    return PeerConnectionRecord(id=9, address="http://a", node_id=node_id, added_at=added_at, **terms)
+    return PeerConnectionRecord(
+        id=9, address="http://a", node_id=node_id, added_at=added_at, **terms
+    )
 
 
 def test_peer_scope_follows_the_filters_of_its_connection() -> None:
     links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
     given = [scope_for_node(node, links) for node in (1, 2, 3, 4, None)]
-    assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL_PATHS, ALL_PATHS, ALL_PATHS]
+    assert given == [
+        PeerScope(PUBLIC),
+        PeerScope(excludes=("/x",)),
+        ALL_PATHS,
+        ALL_PATHS,
+        ALL_PATHS,
+    ]
 
 
 def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
@@ -56,7 +72,15 @@ def test_scope_filter_and_access_rules_agree() -> None:
     assert PeerScope(excludes=("/a",)).access.may("/b", Op.READ)
     assert ALL_PATHS.access.is_unrestricted
     assert (
-        len({ALL_PATHS.fingerprint, given.fingerprint, PeerScope(PUBLIC).fingerprint, PeerScope(excludes=PUBLIC).fingerprint}) == 4
+        len(
+            {
+                ALL_PATHS.fingerprint,
+                given.fingerprint,
+                PeerScope(PUBLIC).fingerprint,
+                PeerScope(excludes=PUBLIC).fingerprint,
+            }
+        )
+        == 4
     )
 
 
@@ -89,7 +113,10 @@ def test_incoming_changes_are_limited_by_write_rights_and_filters() -> None:
 def test_paths_this_node_may_not_write_are_sent_to_no_peer() -> None:
     for scope in (ALL_PATHS, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().narrow_scope(scope)
-        assert (passing(given), given.original_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
+        assert (passing(given), given.original_filters) == (
+            BUT_A,
+            (scope.sync_paths, scope.excludes),
+        )
     assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
 
 

@@ -28,7 +28,9 @@ from tests.support.peer import ADDRESS
 LINK = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
 
 
-def watch(stats: SyncStats, outcome: CycleReport | Exception, link: PeerConnectionRecord = LINK) -> CycleRow:
+def watch(
+    stats: SyncStats, outcome: CycleReport | Exception, link: PeerConnectionRecord = LINK
+) -> CycleRow:
     """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
         run(stats.run_and_record(link, "pull", AsyncMock(side_effect=[outcome])))
@@ -76,7 +78,9 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
 async def test_cancelled_cycle_is_recorded_as_failed() -> None:
     stats = SyncStats(wall=FakeClock())
     for turns in range(12):
-        task = asyncio.create_task(stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, CycleReport())))
+        task = asyncio.create_task(
+            stats.run_and_record(LINK, "push", lambda: asyncio.sleep(60, CycleReport()))
+        )
         for _ in range(turns):
             await asyncio.sleep(0.0005)
         task.cancel()

@@ -98,7 +98,9 @@ async def test_deleted_file_blocks_handover_only_if_a_snapshot_has_it(
 async def test_node_that_also_starts_leaving_does_not_count_as_a_replica(
     ours: Repository, staying: list[int]
 ) -> None:
-    site = SimpleNamespace(repository=ours, node_id=1, rights=UNRESTRICTED_WRITE_RIGHTS, dial=lambda _: None)
+    site = SimpleNamespace(
+        repository=ours, node_id=1, rights=UNRESTRICTED_WRITE_RIGHTS, dial=lambda _: None
+    )
     ours.placement.roles = Roles(ours)
     node = Departure(site, None, None, None)
     node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])

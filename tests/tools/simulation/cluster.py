@@ -279,7 +279,9 @@ class Cluster:
 
 
 def _link(asker: Sim, server: Sim) -> PeerConnectionRecord:
-    return PeerConnectionRecord(id=server.id, address="http://peer", node_id=server.id, **asker.terms)
+    return PeerConnectionRecord(
+        id=server.id, address="http://peer", node_id=server.id, **asker.terms
+    )
 
 
 def _stored(node: Sim) -> list[tuple[bytes, bytes]]:

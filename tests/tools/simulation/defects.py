@@ -50,7 +50,9 @@ def _join_all(ours: Entry | None, theirs: Entry) -> Entry:
     return Entry(tuple(both[dot] for dot in sorted(both)))
 
 
-async def _record_first(context: cycles.PeerContext, ahead: str | None = None) -> cycles.CycleReport:
+async def _record_first(
+    context: cycles.PeerContext, ahead: str | None = None
+) -> cycles.CycleReport:
     cursor = ahead or await cycles._recorded_cursor(context)
     page = await cycles.fetch_diff_page(context, cursor)
     cycles.save_cursor(context, page.end.cursor)
@@ -140,7 +142,9 @@ DEFECTS: dict[str, Defect] = {
     "votes though it was put back": lambda: patch(
         "tests.tools.simulation.nodes.note_copy", lambda _: None
     ),
-    "moves data before the clocks agree": _patched(PeerConnection, "apply_clock_check", lambda *_: True),
+    "moves data before the clocks agree": _patched(
+        PeerConnection, "apply_clock_check", lambda *_: True
+    ),
     "confirms what another process drops": _patched(Holdings, "_end_release", _end_own_release),
     "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(

@@ -263,7 +263,9 @@ class Whole(Small):
         for node in self.nodes:
             live = self.live(node)
             if live is not None and live.member and not live.member.absence.may_sync:
-                await self.as_member(node, lambda member: member.absence.apply_user_decision(deletes=True))
+                await self.as_member(
+                    node, lambda member: member.absence.apply_user_decision(deletes=True)
+                )
 
     def moved(self) -> int:
         """How much has happened."""
