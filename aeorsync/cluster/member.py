@@ -29,8 +29,8 @@ from aeorsync.cluster.acknowledgements.guarantees import (
 )
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import PeerConnection, active_aeorsync_connections
 from aeorsync.cluster.links.mesh import Mesh
+from aeorsync.cluster.links.peer_connection import PeerConnection, active_aeorsync_connections
 from aeorsync.cluster.links.registry import (
     PeerConnectionRegistry,
     PresenceWatch,

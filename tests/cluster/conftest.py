@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.links import peer_connection as link_module
 from aeorsync.cluster.links import session
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from aeorsync.cluster import on_demand
-from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.links import peer_connection as link_module
 from aeorsync.cluster.links import registry, session
 from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError

@@ -8,7 +8,7 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencySettings,
 )
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.runtime.clock import WallClock

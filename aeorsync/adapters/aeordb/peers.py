@@ -57,7 +57,7 @@ from aeorsync.cluster.feed import (
     is_caught_up,
     iter_changes,
 )
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import (
     HEARTBEAT_AFTER_RESPONSE_S,

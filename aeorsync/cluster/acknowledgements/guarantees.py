@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.paths import TreePath, from_key, to_key

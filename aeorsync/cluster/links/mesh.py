@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import RemovalSide

@@ -28,7 +28,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster

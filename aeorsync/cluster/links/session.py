@@ -29,7 +29,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply

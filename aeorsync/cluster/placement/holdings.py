@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement.survey import SurplusFile, survey
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import content_hash, parse_hash

@@ -26,7 +26,7 @@ import msgspec
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.link import active_aeorsync_connections
+from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
 from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey

@@ -8,8 +8,8 @@
 
 An invalid entry becomes a problem in the report. It is not stored, and the other entries are still
 applied. The cursor is not recorded past it, so the next full pull requests it again
-(`links.link.FullPullTimer`). Until then nothing more is acknowledged. An error ends the cycle and
-closes the connection.
+(`links.peer_connection.FullPullTimer`). Until then nothing more is acknowledged. An error ends the
+cycle and closes the connection.
 """
 
 from collections.abc import AsyncGenerator, Callable

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster.links import loops
-from aeorsync.cluster.links.link import PeerConnection
 from aeorsync.cluster.links.loops import RepairLoop
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.cluster.push import PushPolicy, PushReport
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError

@@ -10,7 +10,7 @@ from typing import Any
 from unittest.mock import patch
 
 from aeorsync.cluster.acknowledgements.voters import PeerPosition
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Handover

@@ -21,7 +21,7 @@ from unittest.mock import patch
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.links.link import PeerConnection
+from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.history_handover import fetch_past
 from aeorsync.cluster.placement.holdings import Holdings
