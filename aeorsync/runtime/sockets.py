@@ -53,7 +53,7 @@ def enable_keepalive(sock: socket.socket) -> None:
 
 
 def delivery_status(sock: socket.socket) -> DeliveryStatus:
-    """Return how much of the sent data has arrived; `DeliveryStatus()` if the system does not know."""
+    """Return how much of the sent data has arrived, or the defaults if that is unknown."""
     if not hasattr(socket, "TCP_INFO"):
         return DeliveryStatus()
     try:
