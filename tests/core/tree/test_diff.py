@@ -134,7 +134,7 @@ LIES = [
     ("2 entries are below it", place_of(Node(1, [b"a", b"b"], [REF, REF]), count=3)),
     ("must end", place_of(leaf(*INNER[: MAX_ITEMS + 1]))),
     ("must end", place_of(leaf(EDGES[0], EDGES[0] + b"x"))),
-    ("no node may end", place_of(leaf(*INNER[:3]), is_edge=False)),
+    ("does not end at a node boundary", place_of(leaf(*INNER[:3]), is_edge=False)),
     ("single child", place_of(Node(1, [b"a"], [REF]), level=None, last=None)),
     ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, REF[:-1]]))),
     ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, bytes(40)]))),
