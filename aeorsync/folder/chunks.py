@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, Self
 
 from aeorsync.core.chunks.chunking import Chunking
-from aeorsync.core.chunks.delta_bases import find_replaced
+from aeorsync.core.chunks.delta_bases import find_replaced_chunks
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.folder.context import PassContext
@@ -142,7 +142,7 @@ def find_delta_bases(
         return {}
     rest = download.remote.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(new_ids))
-    found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(new_ids))
+    found = find_replaced_chunks(old, [(name, sizes.get(name, each)) for name in names], set(new_ids))
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 

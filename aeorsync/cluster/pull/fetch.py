@@ -27,7 +27,7 @@ import msgspec
 
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
-from aeorsync.core.chunks.delta_bases import Reference, find_replaced
+from aeorsync.core.chunks.delta_bases import Reference, find_replaced_chunks
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, FullError
@@ -464,7 +464,7 @@ def find_delta_bases(
                 old, new = check_references(past.refs), check_references(content.refs)
             else:
                 continue
-            found.update(find_replaced(old, new, wanted.keys()))
+            found.update(find_replaced_chunks(old, new, wanted.keys()))
     return found
 
 

@@ -30,7 +30,7 @@ _Span = tuple[bytes, int, int]
 _span_end: Final = itemgetter(2)
 
 
-def find_replaced(
+def find_replaced_chunks(
     old: Sequence[Reference], new: Sequence[Reference], wanted: Collection[bytes]
 ) -> dict[bytes, tuple[bytes, ...]]:
     """Map new chunks to the old chunks that they replaced.

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from aeorsync.client.calls.uploads import uncompressed_bytes
-from aeorsync.core.chunks.delta_bases import find_replaced
+from aeorsync.core.chunks.delta_bases import find_replaced_chunks
 from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
@@ -85,7 +85,7 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> DeltaBas
         if upload.content is not None and upload.synced is not None:
             old = list(CHUNK_REFERENCE.iter_unpack(upload.synced.chunks))
             new = list(CHUNK_REFERENCE.iter_unpack(upload.content.chunks))
-            found.update(find_replaced(old, new, wanted))
+            found.update(find_replaced_chunks(old, new, wanted))
     return found
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.delta_bases import MAX_BASES, Reference, find_replaced
+from aeorsync.core.chunks.delta_bases import MAX_BASES, Reference, find_replaced_chunks
 
 
 def chunks(names: str, size: int = 10) -> list[Reference]:
@@ -14,7 +14,7 @@ def chunks(names: str, size: int = 10) -> list[Reference]:
 
 def named(old: str, new: str) -> dict[str, str]:
     """What the letters of a new file replaced."""
-    found = find_replaced(chunks(old), chunks(new), {name.encode() for name in new})
+    found = find_replaced_chunks(chunks(old), chunks(new), {name.encode() for name in new})
     return {name.decode(): b"".join(bases).decode() for name, bases in found.items()}
 
 
@@ -40,11 +40,11 @@ def test_delta_base_is_the_old_chunk_at_the_same_position(
 def test_chunk_that_overlaps_two_old_chunks_has_both_as_bases() -> None:
     old = [(b"a", 10), (b"b", 10), (b"c", 10), (b"d", 10)]
     new = [(b"a", 10), (b"X", 20), (b"d", 10)]
-    assert find_replaced(old, new, {b"X"}) == {b"X": (b"b", b"c")}
+    assert find_replaced_chunks(old, new, {b"X"}) == {b"X": (b"b", b"c")}
 
 
 def test_bases_are_returned_only_for_wanted_chunks() -> None:
-    assert find_replaced(chunks("abc"), chunks("XbY"), {b"Y"}) == {b"Y": (b"c",)}
+    assert find_replaced_chunks(chunks("abc"), chunks("XbY"), {b"Y"}) == {b"Y": (b"c",)}
 
 
 @given(st.text("abcdefgh", max_size=30), st.text("abcdefghXYZW", max_size=30))
@@ -58,6 +58,6 @@ def test_bases_are_few_old_chunks_that_are_not_in_use(old: str, new: str) -> Non
 def test_bases_are_found_for_a_large_completely_rewritten_file() -> None:
     old = [(b"%d" % at, 10) for at in range(20_000)]
     new = [(b"x%d" % at, 10) for at in range(20_000)]
-    found = find_replaced(old, new, {name for name, _ in new})
+    found = find_replaced_chunks(old, new, {name for name, _ in new})
     assert found[b"x7"] == (b"7",)
     assert len(found) == 20_000
