@@ -142,7 +142,9 @@ def find_delta_bases(
         return {}
     rest = download.remote.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(new_ids))
-    found = find_replaced_chunks(old, [(name, sizes.get(name, each)) for name in names], set(new_ids))
+    found = find_replaced_chunks(
+        old, [(name, sizes.get(name, each)) for name in names], set(new_ids)
+    )
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 

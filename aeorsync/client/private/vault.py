@@ -27,7 +27,7 @@ from aeorsync.core.private.slots import (
     Kdf,
     KeySlot,
     PassphraseKeys,
-    generated_passphrase,
+    passphrase_from_bytes,
 )
 from aeorsync.errors import (
     DECODE_ERRORS,
@@ -120,7 +120,7 @@ def _exists_error(root: str) -> ConflictError:
 
 def generate_passphrase() -> str:
     """Return a passphrase of 160 random bits."""
-    return generated_passphrase(randomness.token_bytes(GENERATED_SIZE))
+    return passphrase_from_bytes(randomness.token_bytes(GENERATED_SIZE))
 
 
 async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, StoredSlot]:

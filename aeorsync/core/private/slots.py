@@ -118,7 +118,7 @@ class KeySlot(msgspec.Struct, frozen=True):
         return FolderKey(secret)
 
 
-def generated_passphrase(random: bytes) -> str:
+def passphrase_from_bytes(random: bytes) -> str:
     """Return a passphrase to write down, of `GENERATED_SIZE` random bytes."""
     return _hyphenate_groups(base64.b32encode(random).decode().lower())
 

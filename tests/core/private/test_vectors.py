@@ -10,7 +10,7 @@ from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey, padded_size
-from aeorsync.core.private.slots import Kdf, KeySlot, generated_passphrase
+from aeorsync.core.private.slots import Kdf, KeySlot, passphrase_from_bytes
 
 FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
 
@@ -34,7 +34,7 @@ def vectors():
         "passphrase": passphrase,
         "kdf.json": msgspec.json.encode(kdf).decode(),
         "slot": msgspec.json.encode(slot).decode(),
-        "generated_passphrase_of_bytes_0_to_19": generated_passphrase(bytes(range(20))),
+        "generated_passphrase_of_bytes_0_to_19": passphrase_from_bytes(bytes(range(20))),
         "names": {
             path: key.encrypt_path(path) for path in ("2026", "2026/may.txt", "é" * 127 + "/a")
         },
