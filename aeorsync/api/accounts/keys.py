@@ -322,7 +322,7 @@ async def commit_revocation(
     if await blocking.run(accounts.by_id, key_id) is None:
         raise no_key()
     return await call.commit(
-        lambda by: accounts.revoke([key_id], by, with_made=with_descendants),
+        lambda by: accounts.revoke([key_id], by, with_descendants=with_descendants),
         lambda ids: json_response(
             KeyRevoked(revoked=True, key_id=key_id, others=len(ids - {key_id}))
         ),

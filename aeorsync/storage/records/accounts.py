@@ -112,10 +112,10 @@ class Accounts:
     def find_ancestor_key_id(self, record: KeyRecord) -> UUID:
         """Return the id of the root-issued key from which this key descends."""
         for _ in range(MAX_KEYS):
-            maker = None if record.made_by is None else self.by_id(record.made_by)
-            if maker is None or (maker.user_id == ROOT and not maker.is_limited):
+            parent_key = None if record.made_by is None else self.by_id(record.made_by)
+            if parent_key is None or (parent_key.user_id == ROOT and not parent_key.is_limited):
                 break
-            record = maker
+            record = parent_key
         return record.key_id
 
     def has_user(self, record: KeyRecord) -> bool:
@@ -126,27 +126,27 @@ class Accounts:
         return user is not None and user.is_active
 
     def add(
-        self, record: KeyRecord, maker: UUID | None = None, by: Intent = NODE_INTENT
+        self, record: KeyRecord, parent_key: UUID | None = None, by: Intent = NODE_INTENT
     ) -> "Future[KeyRecord]":
         """Write a new key, which inherits the limits that its parent key has in that commit.
 
-        ``maker`` is the parent key, or None for root without a key. Raises `BadRequestError` if
+        ``parent_key`` is the parent key, or None for root without a key. Raises `BadRequestError` if
         the rules, combined with the inherited rules, are too slow to match. Raises `ConflictError`
         if the user has too many keys. The future returns the record as written. It fails if the
         rules are too long, if the delegation chain from root is too long, or if the user or the
         parent key is gone.
         """
-        maker_record = None if maker is None else self.by_id(maker)
-        if record.user_id != ROOT or (maker_record is not None and maker_record.is_limited):
+        parent_record = None if parent_key is None else self.by_id(parent_key)
+        if record.user_id != ROOT or (parent_record is not None and parent_record.is_limited):
             self._check_key_limit(record)
-        if maker_record is not None:
-            delegation.check_inherited_match_cost(record, maker_record)
+        if parent_record is not None:
+            delegation.check_inherited_match_cost(record, parent_record)
 
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
-            made = delegation.inherit_parent_limits(record, self._maker(keys, maker))
+            made = delegation.inherit_parent_limits(record, self._maker(keys, parent_key))
             if len(made.to_json()) > MAX_NEW:
                 text = (
                     "the rules of this key, combined with those of its parent keys, are too long"
@@ -178,18 +178,18 @@ class Accounts:
         return self._keys.commit(operation, by)
 
     def revoke(
-        self, key_ids: Sequence[UUID], by: Intent = NODE_INTENT, *, with_made: bool = False
+        self, key_ids: Sequence[UUID], by: Intent = NODE_INTENT, *, with_descendants: bool = False
     ) -> "Future[set[UUID]]":
         """Revoke keys and end their login sessions in one commit.
 
-        ``with_made`` also revokes all their descendants as of that commit. The future returns the
+        ``with_descendants`` also revokes all their descendants as of that commit. The future returns the
         newly revoked keys. Raises `ConflictError` if a key is in the identity file of this node.
         """
         for key_id in key_ids:
             self._require_stored(key_id)
 
         def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
-            known = keys.all() if with_made else []
+            known = keys.all() if with_descendants else []
             made = [
                 one for key_id in key_ids for one in delegation.descendant_key_ids(known, key_id)
             ]
@@ -247,36 +247,36 @@ class Accounts:
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
-            chains = self.chains.records.edit(keys.draft)
-            ended = [name for name in expired_sessions if _is_expired(chains.get(name), now_ms)]
+            sessions = self.chains.records.edit(keys.draft)
+            ended = [name for name in expired_sessions if _is_expired(sessions.get(name), now_ms)]
             for name in ended:
-                chains.remove(name)
+                sessions.remove(name)
             return len(ended), len(idle)
 
         return self._keys.commit(operation)
 
     def _revoke(self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
         revoked = set()
-        chains = self.chains.records.edit(keys.draft)
+        sessions = self.chains.records.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             if old is not None and not old.is_revoked:
                 keys.put(str(key_id), msgspec.structs.replace(old, is_revoked=True))
                 revoked.add(key_id)
-            for name in chains.names(key_id.hex[:16]):
-                chain = chains.get(name)
+            for name in sessions.names(key_id.hex[:16]):
+                chain = sessions.get(name)
                 # The ids of two keys may have the same first half.
                 if chain is None or chain.key_id == key_id:
-                    chains.remove(name)
+                    sessions.remove(name)
         return revoked
 
     def _maker(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
         if key_id is None:
             return None
-        maker = self._given_by_id(key_id) or keys.get(str(key_id))
-        if maker is None or not maker.is_usable(keys.draft.now_ms):
+        parent_key = self._given_by_id(key_id) or keys.get(str(key_id))
+        if parent_key is None or not parent_key.is_usable(keys.draft.now_ms):
             raise NotFoundError("the parent key has been revoked")
-        return maker
+        return parent_key
 
     def _check_key_limit(self, new: KeyRecord) -> None:
         keys = [
@@ -324,11 +324,11 @@ def _intermediate_keys(records: Sequence[KeyRecord], idle: set[str]) -> set[str]
     makers = {str(record.key_id): str(record.made_by) for record in records}
     found: set[str] = set()
     for name in makers.keys() - idle:
-        row, maker = list[str](), makers[name]
-        while maker in idle and len(row) < MAX_KEYS // 2:
-            row.append(maker)
-            maker = makers[maker]
-        if maker in makers and maker not in idle:
+        row, parent_key = list[str](), makers[name]
+        while parent_key in idle and len(row) < MAX_KEYS // 2:
+            row.append(parent_key)
+            parent_key = makers[parent_key]
+        if parent_key in makers and parent_key not in idle:
             found.update(row)
     return found
 
@@ -441,12 +441,12 @@ class LoginSessions:
             key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE)
         )
 
-        def operation(chains: RecordEditor[LoginSession]) -> RefreshToken:
-            _evict_oldest_sessions(chains, key_id, in_browser=in_browser)
-            session = refresh_tokens.begin_session(token, key_id, chains.draft.now_ms, until_ms)
+        def operation(sessions: RecordEditor[LoginSession]) -> RefreshToken:
+            _evict_oldest_sessions(sessions, key_id, in_browser=in_browser)
+            session = refresh_tokens.begin_session(token, key_id, sessions.draft.now_ms, until_ms)
             if in_browser:
                 session = msgspec.structs.replace(session, in_browser=True)
-            chains.put(token.name, session)
+            sessions.put(token.name, session)
             return token
 
         return self.records.commit(operation)
@@ -460,19 +460,19 @@ class LoginSessions:
         time of the key. The future returns the next token, or None if the token is invalid.
         """
 
-        def operation(chains: RecordEditor[LoginSession]) -> RefreshToken | None:
-            now = chains.draft.now_ms
-            chain = chains.get(token.name)
+        def operation(sessions: RecordEditor[LoginSession]) -> RefreshToken | None:
+            now = sessions.draft.now_ms
+            chain = sessions.get(token.name)
             if chain is None or chain.in_browser:
                 return None
             what = refresh_tokens.token_status(chain, token, now)
             if what is TokenStatus.VALID:
                 rotated = refresh_tokens.rotate(chain, token, following, now, until_ms)
                 if rotated != chain:
-                    chains.put(token.name, rotated)
+                    sessions.put(token.name, rotated)
                 return following
             if what is TokenStatus.REUSED:
-                chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
+                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
             return None
 
         return self.records.commit(operation)
@@ -483,22 +483,22 @@ class LoginSessions:
         The token must be valid. ``until_ms`` is the expiry time of the key.
         """
 
-        def operation(chains: RecordEditor[LoginSession]) -> None:
-            now = chains.draft.now_ms
-            chain = chains.get(token.name)
+        def operation(sessions: RecordEditor[LoginSession]) -> None:
+            now = sessions.draft.now_ms
+            chain = sessions.get(token.name)
             if chain is not None and refresh_tokens.is_renewal_due(chain, now):
                 renewed = refresh_tokens.begin_session(token, chain.key_id, now, until_ms)
-                chains.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
+                sessions.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
 
         return self.records.commit(operation)
 
     def end(self, token: RefreshToken) -> "Future[None]":
         """Permanently revoke the login session of a valid token on all nodes."""
 
-        def operation(chains: RecordEditor[LoginSession]) -> None:
-            chain = chains.get(token.name)
+        def operation(sessions: RecordEditor[LoginSession]) -> None:
+            chain = sessions.get(token.name)
             if chain is not None:
-                chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
+                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
 
         return self.records.commit(operation)
 
@@ -514,7 +514,7 @@ class LoginSessions:
 
 
 def _evict_oldest_sessions(
-    chains: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool
+    sessions: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool
 ) -> None:
     """Delete a key's least recently refreshed login sessions to allow a new session.
 
@@ -524,15 +524,15 @@ def _evict_oldest_sessions(
     """
     live: list[tuple[int, str]] = []
     revoked: list[tuple[int, str]] = []
-    for name in chains.names(key_id.hex[:16]):
-        chain = chains.get(name)
+    for name in sessions.names(key_id.hex[:16]):
+        chain = sessions.get(name)
         if chain is not None and chain.is_revoked:
             revoked.append((chain.rotated_at, name))
         elif chain is None or bool(chain.in_browser) is in_browser:
             live.append((0 if chain is None else chain.rotated_at, name))
     for group in (live, revoked):
         for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_SESSIONS)]:
-            chains.remove(name)
+            sessions.remove(name)
 
 
 def _is_expired(chain: LoginSession | None, now_ms: int) -> bool:

@@ -241,6 +241,6 @@ def test_intermediate_key_is_not_swept_so_revocation_still_cascades(
     a.revoke([second, third, last]).result(30)
     clock.now += KEPT_MS + 1000
     assert a.sweep(clock.now).result(30) == (0, 1)
-    assert a.revoke([first], with_made=True).result(30) == {first, fourth}
+    assert a.revoke([first], with_descendants=True).result(30) == {first, fourth}
     clock.now += KEPT_MS + 1000
     assert a.sweep(clock.now).result(30) == (0, 4)
