@@ -25,7 +25,7 @@ class FollowedRecords(Generic[T]):
         repository: PlainRepository,
         folder: TreePath,
         read: Callable[[], T],
-        none: T,
+        default: T,
         *,
         also: Iterable[TreePath] = (),
         private_folders: bool = False,
@@ -33,13 +33,13 @@ class FollowedRecords(Generic[T]):
         """Read the records and subscribe to their changes.
 
         ``read`` reads all the records, and may also read the folders in ``also``. With
-        ``private_folders``, it may also check which paths are private folders. ``none`` is the
+        ``private_folders``, it may also check which paths are private folders. ``default`` is the
         value to use while no record exists or the tree is damaged.
         """
         self._read = read
         self._age = 1
-        self._none = none
-        self._known = (0, none)
+        self._none = default
+        self._known = (0, default)
         repository.watch_records(self._on_change, folder, *also)
         if private_folders:
             repository.watch_private_folders(self._on_change)
@@ -80,10 +80,10 @@ def read_record(
     repository: PlainRepository,
     content: Content,
     parse: Callable[[bytes], T],
-    most: int = _MAX_RECORD,
+    max_size: int = _MAX_RECORD,
 ) -> T | None:
     """Parse a record; return None if it is damaged or a peer wrote invalid data."""
-    if content.size > most:
+    if content.size > max_size:
         return None
     # All nodes store all records, so a missing chunk is lost. `PlainRepository.read` would consult
     # the policies about it, which would recurse while the policies are being read.
@@ -101,6 +101,6 @@ def put_record(repository: PlainRepository, draft: Draft, path: TreePath, json: 
 
 def delete_record(draft: Draft, path: TreePath) -> None:
     """Delete all versions of a record or of a change in a fork, if it exists."""
-    sight = draft.live(path)
-    if sight is not None:
-        draft.write(path, state_of(sight.winner, deleted=True, base=b""))
+    visible = draft.live(path)
+    if visible is not None:
+        draft.write(path, state_of(visible.winner, deleted=True, base=b""))
