@@ -60,9 +60,9 @@ class RecordSchema(Generic[R]):
 class RecordStore(Generic[R]):
     """The records in one folder. Blocking and thread-safe."""
 
-    def __init__(self, repository: PlainRepository, shape: RecordSchema[R]) -> None:
+    def __init__(self, repository: PlainRepository, schema: RecordSchema[R]) -> None:
         self.repository = repository
-        self.shape = shape
+        self.shape = schema
 
     def get(self, record: str) -> R | None:
         """Return a record by name; None when it does not exist or cannot be read."""
@@ -144,13 +144,13 @@ class RecordEditor(Generic[R]):
 
     def changed_at(self, record: str) -> int:
         """Return when a record was last changed; milliseconds since the Unix epoch."""
-        sight = self.draft.live(self._register.shape.at(record))
-        return 0 if sight is None else sight.winner.updated
+        visible = self.draft.live(self._register.shape.at(record))
+        return 0 if visible is None else visible.winner.updated
 
     def put(self, record: str, state: R) -> None:
         """Write a record."""
-        register = self._register
-        put_record(register.repository, self.draft, register.shape.at(record), state.to_json())
+        store = self._register
+        put_record(store.repository, self.draft, store.shape.at(record), state.to_json())
 
     def remove(self, record: str) -> None:
         """Delete a record with all its versions."""
