@@ -164,23 +164,23 @@ class NodeMetadataStore:
 
         If the disk is full, nothing is written and the next call retries.
         """
-        facts = self.own
-        if facts is None:
+        metadata = self.own
+        if metadata is None:
             return
         path = TreePath(f"{NODES}/{self._node_id}.json")
         with suppress(AeorError):
-            record = self._repository.store_bytes(msgspec.json.encode(facts))
+            record = self._repository.store_bytes(msgspec.json.encode(metadata))
             state = FileState(record, "application/json")
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
-            self.is_told = facts is self.own
+            self.is_told = metadata is self.own
 
     def _now(self) -> _CachedFacts:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._told.now(), self.own, self._known
         if known is None or known.told is not stored or known.own is not own:
-            facts = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
-            names = _names(facts, stored.members | {self._node_id})
-            self._known = known = _CachedFacts(stored, own, facts, names)
+            metadata = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
+            names = _names(metadata, stored.members | {self._node_id})
+            self._known = known = _CachedFacts(stored, own, metadata, names)
         return known
 
     def _read_all(self) -> _StoredFacts:
@@ -189,23 +189,23 @@ class NodeMetadataStore:
             # Oldest records first, so that those nodes keep their names unchanged.
             found = sorted(filter(None, read), key=itemgetter(0, 1))
         members = Members(self._repository).all().values()
-        here = frozenset(one.node_id for one in members if not one.is_removed)
-        return _StoredFacts({node_id: fact for _, node_id, fact in found}, here)
+        member_ids = frozenset(one.node_id for one in members if not one.is_removed)
+        return _StoredFacts({node_id: record for _, node_id, record in found}, member_ids)
 
     def _read(self, child: Child) -> tuple[int, int, NodeFacts] | None:
         """Return a record's creation time, node id and metadata, or None if it is invalid."""
         file = _FILE.match(name(child.path))
         if not file or child.version is None:
             return None
-        facts = read_record(self._repository, child.version.content, parse_facts)
-        return None if facts is None else (child.version.created, int(file[1]), facts)
+        metadata = read_record(self._repository, child.version.content, parse_facts)
+        return None if metadata is None else (child.version.created, int(file[1]), metadata)
 
 
-def _names(facts: Mapping[int, NodeFacts], here: AbstractSet[int]) -> Mapping[int, str]:
-    """Return the names of all nodes, with unique names for the members in ``here``."""
+def _names(metadata: Mapping[int, NodeFacts], member_ids: AbstractSet[int]) -> Mapping[int, str]:
+    """Return the names of all nodes, with unique names for the members in ``member_ids``."""
     # A former member keeps its name, but other nodes may use that name too.
-    gone = {one: fact.name for one, fact in facts.items() if one not in here}
-    return gone | unique_names((one, fact.name) for one, fact in facts.items() if one in here)
+    gone = {one: record.name for one, record in metadata.items() if one not in member_ids}
+    return gone | unique_names((one, record.name) for one, record in metadata.items() if one in member_ids)
 
 
 def _addresses(texts: Iterable[str]) -> tuple[str, ...]:
