@@ -76,11 +76,11 @@ class Placement:
 
     def is_placed_here(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
-        share = self.share(key)
-        if share is None:
+        group = self.share(key)
+        if group is None:
             return True
         known = self._now()
-        holders = known.map((share.copies, share.zones)).holders(share.partition)
+        holders = known.map((group.copies, group.zones)).holders(group.partition)
         is_ours = self._node_id in holders or self._node_id not in known.bound
         if not is_ours:
             self._mark_partial(known)
@@ -121,17 +121,17 @@ class Placement:
 
     def mark_content_missing(self) -> None:
         """See `ContentPlacement`."""
-        owed = b"%d" % randomness.bits(64)
-        _OWED.write(self._repository, owed)
-        self._owed = owed
+        token = b"%d" % randomness.bits(64)
+        _OWED.write(self._repository, token)
+        self._owed = token
 
-    def pay(self, owed: bytes | None) -> None:
-        """Record that no content is missing, unless `owed` has changed in the meantime.
+    def pay(self, token: bytes | None) -> None:
+        """Record that no content is missing, unless `token` has changed in the meantime.
 
         Call this method in the writer thread, so that no commit calls `mark_content_missing`
         concurrently.
         """
-        if owed is not None and owed == self.owed:
+        if token is not None and token == self.owed:
             MISSING.remove(self._repository)
             _OWED.remove(self._repository)
             self._owed, self.has_lost_packs = None, False
@@ -174,10 +174,10 @@ class Placement:
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """See `ContentPlacement`."""
-        share = self.share(to_key(path))
-        if share is None:
+        group = self.share(to_key(path))
+        if group is None:
             return None
-        return self._now().map((share.copies, share.zones)).holders(share.partition) or None
+        return self._now().map((group.copies, group.zones)).holders(group.partition) or None
 
     def all_holders(self) -> set[tuple[int, ...]]:
         """Return every value other than None that `holders` can return."""
@@ -217,15 +217,15 @@ class Placement:
         return known.compute_map(rule, without) if without else known.map(rule)
 
     def _now(self) -> "_PlacementCache":
-        facts, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
-        if known is None or not known.matches_inputs(facts, failed, roles):
+        metadata, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
+        if known is None or not known.matches_inputs(metadata, failed, roles):
             members = self._members.all().values()
             sites = [
-                ContentNode(one.node_id, one.joined_at, one.removed_at, facts[one.node_id].zone)
+                ContentNode(one.node_id, one.joined_at, one.removed_at, metadata[one.node_id].zone)
                 for one in members
-                if one.node_id in facts and facts[one.node_id].topology is Topology.MESH
+                if one.node_id in metadata and metadata[one.node_id].topology is Topology.MESH
             ]
-            self._known = known = _PlacementCache(facts, failed, roles, sites)
+            self._known = known = _PlacementCache(metadata, failed, roles, sites)
         return known
 
 
@@ -234,22 +234,22 @@ class _PlacementCache:
 
     def __init__(
         self,
-        facts: Mapping[int, NodeFacts],
+        metadata: Mapping[int, NodeFacts],
         failed: frozenset[int],
         roles: Mapping[int, Role],
         sites: list[ContentNode],
     ) -> None:
-        self._facts, self._failed, self._roles, self._sites = facts, failed, roles, sites
+        self._facts, self._failed, self._roles, self._sites = metadata, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
         # The nodes that store only their assigned content. All other nodes store everything.
         self.bound = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
         self._maps: dict[Rule, PlacementMap] = {}
 
     def matches_inputs(
-        self, facts: Mapping[int, NodeFacts], failed: frozenset[int], roles: Mapping[int, Role]
+        self, metadata: Mapping[int, NodeFacts], failed: frozenset[int], roles: Mapping[int, Role]
     ) -> bool:
         """Return whether the maps were computed from these inputs."""
-        return self._facts is facts and self._failed is failed and self._roles is roles
+        return self._facts is metadata and self._failed is failed and self._roles is roles
 
     def map(self, rule: Rule) -> PlacementMap:
         """Return the cached placement map for a rule."""
