@@ -28,7 +28,7 @@ async def issue_token(call: Call) -> Json[TokenReply]:
     refresh = None
     if request.include_refresh:
         refresh = await blocking.await_result(
-            node.accounts.chains.begin(record.key_id, record.expires_at)
+            node.accounts.sessions.begin(record.key_id, record.expires_at)
         )
     return _token_response(call, record, refresh)
 
@@ -83,7 +83,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()
     successor = refresh_tokens.next_token(token, node.seal_secret)
-    rotating = node.accounts.chains.rotate(token, successor, record.expires_at)
+    rotating = node.accounts.sessions.rotate(token, successor, record.expires_at)
     next_token = await blocking.await_result(rotating)
     if next_token is None:
         node.count_failed_login(call.request.scope)
@@ -95,7 +95,7 @@ def _key_of_refresh_token(
     accounts: Accounts, token: RefreshToken, now_ms: int
 ) -> KeyRecord | None:
     """Return the key of a refresh token's login session, or None if it is no longer valid."""
-    session = accounts.chains.get(token)
+    session = accounts.sessions.get(token)
     record = None if session is None else accounts.by_id(session.key_id)
     if record is None or not record.is_usable(now_ms) or not accounts.has_user(record):
         return None

@@ -96,7 +96,7 @@ async def sign_in(call: Call) -> Json[Session]:
     else:
         record = await (verify_login_key(call, given) if request.key else _check_link(call, given))
     token = await blocking.await_result(
-        node.accounts.chains.begin(record.key_id, record.expires_at, in_browser=True)
+        node.accounts.sessions.begin(record.key_id, record.expires_at, in_browser=True)
     )
     access = await blocking.run(node.accounts.access, record)
     if access is None:
@@ -137,7 +137,7 @@ async def show_session(call: Call) -> Json[Session | None]:
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:
-        await blocking.await_result(call.node.accounts.chains.end(call.caller.session))
+        await blocking.await_result(call.node.accounts.sessions.end(call.caller.session))
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 

@@ -180,7 +180,7 @@ class Authenticator:
         if text is None:
             raise _no_bearer_error()
         token = RefreshToken.parse(text)
-        chains, now = self.node.accounts.chains, self.node.wall.now_ms()
+        chains, now = self.node.accounts.sessions, self.node.wall.now_ms()
         generation, session = self._cache.cookies.get(text, (-1, None))
         if generation != self._generation:
             generation = self._generation
@@ -254,7 +254,7 @@ class Authenticator:
         generation, is_revoked = self._cache.login_sessions.get(session, (-1, False))
         if generation != self._generation:
             generation = self._generation
-            is_revoked = await blocking.run(self.node.accounts.chains.is_revoked, key_id, session)
+            is_revoked = await blocking.run(self.node.accounts.sessions.is_revoked, key_id, session)
             _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
 

@@ -62,7 +62,7 @@ class Accounts:
         self._keys = RecordStore(repository, KEY_SCHEMA)
         self._given = given
         self.users = Users(repository)
-        self.chains = LoginSessions(repository)  # login sessions started with these keys
+        self.sessions = LoginSessions(repository)  # login sessions started with these keys
         self.public_links = PublicLinks(self._keys)  # the keys that are public links
 
     def save(self, record: KeyRecord) -> "Future[None]":
@@ -236,7 +236,7 @@ class Accounts:
         The future returns the numbers of deleted login sessions and keys.
         """
         expired_sessions = [
-            name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)
+            name for name, chain in self.sessions.records.all() if _is_expired(chain, now_ms)
         ]
         unusable_keys = [name for name, record in self._keys.all() if not record.is_usable(now_ms)]
 
@@ -247,7 +247,7 @@ class Accounts:
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
-            sessions = self.chains.records.edit(keys.draft)
+            sessions = self.sessions.records.edit(keys.draft)
             ended = [name for name in expired_sessions if _is_expired(sessions.get(name), now_ms)]
             for name in ended:
                 sessions.remove(name)
@@ -257,7 +257,7 @@ class Accounts:
 
     def _revoke(self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
         revoked = set()
-        sessions = self.chains.records.edit(keys.draft)
+        sessions = self.sessions.records.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             if old is not None and not old.is_revoked:

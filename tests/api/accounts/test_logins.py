@@ -213,7 +213,7 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     oldest = used(call, oldest)
     call.here.wait(60_000)
     told = log_in(call, text, include_refresh=True).json()
-    assert len(list(call.here.node.accounts.chains.records.all(record.key_id.hex[:16]))) == 3
+    assert len(list(call.here.node.accounts.sessions.records.all(record.key_id.hex[:16]))) == 3
     # The most recently used chains remain.
     assert {use(call, token).status_code for token in (oldest, third)} == {200}
 
@@ -241,6 +241,6 @@ def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(
     assert cleaned() == (1, 0)
     call.here.wait(60 * DAY_MS)
     assert cleaned() == (1, 1)
-    assert (accounts.by_id(record.key_id), list(accounts.chains.records.all())) == (None, [])
+    assert (accounts.by_id(record.key_id), list(accounts.sessions.records.all())) == (None, [])
     assert (use(call, kept).status_code, log_in(call, gone).status_code) == (401, 401)
     assert log_in(call, key).status_code == 200

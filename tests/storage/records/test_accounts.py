@@ -47,11 +47,11 @@ class Peer(Accounts):
         self.users.change(user.user_id, lambda old: replace(old, **changes)).result(30)
 
     def log_in(self, key_id: UUID | None = None) -> RefreshToken:
-        return self.chains.begin(key_id or self.find(self.new_key()).key_id, 10**15).result(30)
+        return self.sessions.begin(key_id or self.find(self.new_key()).key_id, 10**15).result(30)
 
     def rotate(self, token: RefreshToken) -> RefreshToken | None:
         following = refresh_tokens.next_token(token, b"secret of the cluster")
-        return self.chains.rotate(token, following, 10**15).result(30)
+        return self.sessions.rotate(token, following, 10**15).result(30)
 
 
 @pytest.fixture

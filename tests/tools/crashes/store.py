@@ -356,11 +356,11 @@ def _people(store: Store) -> None:
     tokens: list[RefreshToken] = []
 
     def begin(repository: Repository) -> None:
-        tokens.append(Accounts(repository).chains.begin(key.key_id, until).result(30))
+        tokens.append(Accounts(repository).sessions.begin(key.key_id, until).result(30))
 
     def rotate(repository: Repository) -> None:
         following = refresh_tokens.next_token(tokens[-1], b"secret of the cluster")
-        Accounts(repository).chains.rotate(tokens[-1], following, until).result(30)
+        Accounts(repository).sessions.rotate(tokens[-1], following, until).result(30)
 
     store.do(lambda repository: Accounts(repository).save(key).result(30))
     store.do(lambda repository: Accounts(repository).users.add(user).result(30))
