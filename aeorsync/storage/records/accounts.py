@@ -60,7 +60,7 @@ class Accounts:
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
         self._keys = RecordStore(repository, KEY_SCHEMA)
-        self._given = given
+        self._identity_keys = given
         self.users = Users(repository)
         self.sessions = LoginSessions(repository)  # login sessions started with these keys
         self.public_links = PublicLinks(self._keys)  # the keys that are public links
@@ -76,7 +76,7 @@ class Accounts:
         """
         key = ApiKey.parse(text)
         half = f"{key.id_prefix[:8]}-{key.id_prefix[8:12]}-{key.id_prefix[12:]}"
-        for record in (*self._given, *(found for _, found in self._keys.all(half))):
+        for record in (*self._identity_keys, *(found for _, found in self._keys.all(half))):
             if record.matches_key(key):
                 return record
         return None
@@ -87,7 +87,7 @@ class Accounts:
 
     def all(self) -> list[KeyRecord]:
         """Return all keys, expired and revoked ones included, oldest first."""
-        found = [*self._given, *(record for _, record in self._keys.all())]
+        found = [*self._identity_keys, *(record for _, record in self._keys.all())]
         return sorted(found, key=lambda record: (record.created_at, record.key_id))
 
     def access(self, record: KeyRecord) -> Access | None:
@@ -298,7 +298,7 @@ class Accounts:
             )
 
     def _given_by_id(self, key_id: UUID) -> KeyRecord | None:
-        return next((record for record in self._given if record.key_id == key_id), None)
+        return next((record for record in self._identity_keys if record.key_id == key_id), None)
 
 
 def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]:
