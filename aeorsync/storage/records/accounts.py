@@ -83,7 +83,7 @@ class Accounts:
 
     def by_id(self, key_id: UUID) -> KeyRecord | None:
         """Return the record of a key, or None."""
-        return self._given_by_id(key_id) or self._keys.get(str(key_id))
+        return self._find_identity_key(key_id) or self._keys.get(str(key_id))
 
     def all(self) -> list[KeyRecord]:
         """Return all keys, expired and revoked ones included, oldest first."""
@@ -273,7 +273,7 @@ class Accounts:
     def _maker(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
         if key_id is None:
             return None
-        parent_key = self._given_by_id(key_id) or keys.get(str(key_id))
+        parent_key = self._find_identity_key(key_id) or keys.get(str(key_id))
         if parent_key is None or not parent_key.is_usable(keys.draft.now_ms):
             raise NotFoundError("the parent key has been revoked")
         return parent_key
@@ -292,12 +292,12 @@ class Accounts:
             )
 
     def _require_stored(self, key_id: UUID) -> None:
-        if self._given_by_id(key_id) is not None:
+        if self._find_identity_key(key_id) is not None:
             raise ConflictError(
                 "this key is stored in the identity file of this node; change it there"
             )
 
-    def _given_by_id(self, key_id: UUID) -> KeyRecord | None:
+    def _find_identity_key(self, key_id: UUID) -> KeyRecord | None:
         return next((record for record in self._identity_keys if record.key_id == key_id), None)
 
 
