@@ -146,7 +146,7 @@ class Accounts:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
-            made = delegation.inherit_parent_limits(record, self._maker(keys, parent_key))
+            made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
             if len(made.to_json()) > MAX_NEW:
                 text = (
                     "the rules of this key, combined with those of its parent keys, are too long"
@@ -270,7 +270,7 @@ class Accounts:
                     sessions.remove(name)
         return revoked
 
-    def _maker(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
+    def _require_parent_key(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
         if key_id is None:
             return None
         parent_key = self._find_identity_key(key_id) or keys.get(str(key_id))
