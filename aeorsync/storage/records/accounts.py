@@ -101,9 +101,9 @@ class Accounts:
             access = api_keys.access_of(record, user.rule_lists)
         else:
             return None
-        return access.with_private_folders(self._has_store)
+        return access.with_private_folders(self._is_private_folder)
 
-    def _has_store(self, root: TreePath) -> bool:
+    def _is_private_folder(self, root: TreePath) -> bool:
         # Damage to one part of the tree must not block a key's access to other parts.
         with suppress(CorruptError), self._keys.repository.view() as view:
             return has_store(view, root)
