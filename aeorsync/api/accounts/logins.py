@@ -58,7 +58,7 @@ async def require_valid_key(call: Call, record: KeyRecord) -> None:
         raise UnauthorizedError("API key has been revoked")
     if not record.is_usable(call.node.wall.now_ms()):
         raise UnauthorizedError("API key has expired")
-    if not await blocking.run(call.node.accounts.has_user, record):
+    if not await blocking.run(call.node.accounts.has_active_user, record):
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
 
 
@@ -97,7 +97,7 @@ def _key_of_refresh_token(
     """Return the key of a refresh token's login session, or None if it is no longer valid."""
     session = accounts.sessions.get(token)
     record = None if session is None else accounts.by_id(session.key_id)
-    if record is None or not record.is_usable(now_ms) or not accounts.has_user(record):
+    if record is None or not record.is_usable(now_ms) or not accounts.has_active_user(record):
         return None
     return record
 

@@ -259,7 +259,7 @@ def link_state(
     if (
         not record.is_usable(node.wall.now_ms())
         or is_used_up
-        or not node.accounts.has_user(record)
+        or not node.accounts.has_active_user(record)
     ):
         return "ended"
     path = TreePath(link.path)

@@ -118,7 +118,7 @@ class Accounts:
             record = parent_key
         return record.key_id
 
-    def has_user(self, record: KeyRecord) -> bool:
+    def has_active_user(self, record: KeyRecord) -> bool:
         """Whether the user of a key exists and is active; root always does."""
         if record.user_id == ROOT:
             return True

@@ -125,7 +125,7 @@ def test_a_deletion_wins_over_a_change_and_over_a_key_that_were_made_meanwhile(
     sync(a, b)
     for one in (a, b):
         assert (one.users.get(user.user_id), one.users.all()) == (None, [])
-        assert (one.access(one.find(text)), one.has_user(one.find(text))) == (None, False)
+        assert (one.access(one.find(text)), one.has_active_user(one.find(text))) == (None, False)
         with pytest.raises(NotFoundError):
             one.edit(user, username="again")
 
