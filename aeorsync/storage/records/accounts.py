@@ -37,7 +37,7 @@ KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
 
-Expired and revoked keys count until `Accounts.sweep` removes them, except public links. Root's
+Expired and revoked keys count until `Accounts.remove_expired` removes them, except public links. Root's
 keys count only if they were created with a limited key."""
 MAX_NEW = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
@@ -230,7 +230,7 @@ class Accounts:
         """Whether any key exists."""
         return not self._keys.is_empty()
 
-    def sweep(self, now_ms: int) -> "Future[tuple[int, int]]":
+    def remove_expired(self, now_ms: int) -> "Future[tuple[int, int]]":
         """Delete expired login sessions, and keys that expired or were revoked `KEPT_MS` ago.
 
         The future returns the numbers of deleted login sessions and keys.

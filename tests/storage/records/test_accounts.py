@@ -240,7 +240,7 @@ def test_intermediate_key_is_not_swept_so_revocation_still_cascades(
     _, first, second, third, fourth, last = chain
     a.revoke([second, third, last]).result(30)
     clock.now += KEPT_MS + 1000
-    assert a.sweep(clock.now).result(30) == (0, 1)
+    assert a.remove_expired(clock.now).result(30) == (0, 1)
     assert a.revoke([first], with_descendants=True).result(30) == {first, fourth}
     clock.now += KEPT_MS + 1000
-    assert a.sweep(clock.now).result(30) == (0, 4)
+    assert a.remove_expired(clock.now).result(30) == (0, 4)
