@@ -165,7 +165,7 @@ class Accounts:
         Raises `ConflictError` if the key is in the identity file of this node. The future raises
         `NotFoundError` if the key does not exist.
         """
-        self._require_stored(key_id)
+        self._reject_identity_key(key_id)
 
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             old = keys.get(str(key_id))
@@ -186,7 +186,7 @@ class Accounts:
         newly revoked keys. Raises `ConflictError` if a key is in the identity file of this node.
         """
         for key_id in key_ids:
-            self._require_stored(key_id)
+            self._reject_identity_key(key_id)
 
         def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
             known = keys.all() if with_descendants else []
@@ -291,7 +291,7 @@ class Accounts:
                 f"after {KEPT_MS // DAY_MS} days"
             )
 
-    def _require_stored(self, key_id: UUID) -> None:
+    def _reject_identity_key(self, key_id: UUID) -> None:
         if self._find_identity_key(key_id) is not None:
             raise ConflictError(
                 "this key is stored in the identity file of this node; change it there"
