@@ -80,7 +80,7 @@ class ExposedKeys:
 
     def step(self) -> bool:
         """Scan the next batch of paths; return False if none remain."""
-        position = self._position or self._known()
+        position = self._position or self._load_position()
         if not self._repository.has_feed_since(position.epoch, position.seq):
             position = self._begin()
         with self._repository.view() as view:
@@ -94,7 +94,7 @@ class ExposedKeys:
                 self._save_position(position)
         return more
 
-    def _known(self) -> _Position:
+    def _load_position(self) -> _Position:
         """Return the position that an earlier run saved."""
         position = _SEEN.read(self._repository)
         if position is None:
