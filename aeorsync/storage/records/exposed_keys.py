@@ -82,7 +82,7 @@ class ExposedKeys:
         """Scan the next batch of paths; return False if none remain."""
         position = self._position or self._load_position()
         if not self._repository.has_feed_since(position.epoch, position.seq):
-            position = self._begin()
+            position = self._start_scan()
         with self._repository.view() as view:
             if self._walked is not None:
                 more = self._walk(view, position, self._walked)
@@ -98,11 +98,11 @@ class ExposedKeys:
         """Return the position that an earlier run saved."""
         position = _SEEN.read(self._repository)
         if position is None:
-            return self._begin()
+            return self._start_scan()
         self._noted = position.seq
         return position
 
-    def _begin(self) -> _Position:
+    def _start_scan(self) -> _Position:
         self._walked = b""
         return _Position(self._repository.epoch, self._repository.head.seq, set())
 
