@@ -85,7 +85,7 @@ class ExposedKeys:
             position = self._start_scan()
         with self._repository.view() as view:
             if self._walked is not None:
-                more = self._walk(view, position, self._walked)
+                more = self._scan_next_paths(view, position, self._walked)
             else:
                 more = self._scan_next_changes(view, position)
             self._position = position
@@ -106,7 +106,7 @@ class ExposedKeys:
         self._walked = b""
         return _Position(self._repository.epoch, self._repository.head.seq, set())
 
-    def _walk(self, view: View, position: _Position, after: bytes) -> bool:
+    def _scan_next_paths(self, view: View, position: _Position, after: bytes) -> bool:
         """Scan the next paths of the tree, and the deleted paths after the last batch."""
         # Use a separate cache, because a full scan would evict other readers' data from the shared
         # one.
