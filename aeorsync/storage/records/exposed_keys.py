@@ -75,7 +75,7 @@ class ExposedKeys:
         self._reader = FileReader(NonQuarantiningSource(repository.store))
         self._position: _Position | None = None
         self._walked: bytes | None = None
-        self._noted: int | None = None
+        self._saved_seq: int | None = None
         self.found: tuple[ExposedKey, ...] = ()
 
     def step(self) -> bool:
@@ -99,7 +99,7 @@ class ExposedKeys:
         position = _SEEN.read(self._repository)
         if position is None:
             return self._start_scan()
-        self._noted = position.seq
+        self._saved_seq = position.seq
         return position
 
     def _start_scan(self) -> _Position:
@@ -162,9 +162,9 @@ class ExposedKeys:
 
     def _save_position(self, position: _Position) -> None:
         """Save the scan position if a restart would otherwise repeat a lot of work."""
-        if self._noted is None or position.seq - self._noted >= STEP:
+        if self._saved_seq is None or position.seq - self._saved_seq >= STEP:
             _SEEN.write(self._repository, position)
-            self._noted = position.seq
+            self._saved_seq = position.seq
 
 
 def _is_named(key: bytes) -> bool:
