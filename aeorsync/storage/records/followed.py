@@ -55,7 +55,7 @@ class FollowedRecords(Generic[T]):
         """Whether the records have ever been read successfully."""
         return self._known[1] is not self._none
 
-    def renew(self) -> None:
+    def invalidate(self) -> None:
         """Invalidate the cache, so that the next call of `now` reads the records again."""
         self._known = (0, self._known[1])
 

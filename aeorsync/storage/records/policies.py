@@ -107,7 +107,7 @@ class Policies:
     def renew(self) -> None:
         """Retry unreadable records, whose content may since have arrived from a peer."""
         if self.unreadable:
-            self._table.renew()
+            self._table.invalidate()
 
     def change(
         self, folder: TreePath, said: dict[str, object], by: Intent = NODE_INTENT

@@ -77,7 +77,7 @@ class Roles:
     def apply_settings(self, said: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
         self._given = said
-        self._all.renew()
+        self._all.invalidate()
 
     def all(self) -> Mapping[int, Role]:
         """Return the roles by node id, for the nodes that do not have the default role."""
