@@ -37,7 +37,7 @@ class FollowedRecords(Generic[T]):
         value to use while no record exists or the tree is damaged.
         """
         self._read = read
-        self._age = 1
+        self._generation = 1
         self._none = default
         self._known = (0, default)
         repository.watch_records(self._on_change, folder, *also)
@@ -48,7 +48,7 @@ class FollowedRecords(Generic[T]):
     @property
     def is_fresh(self) -> bool:
         """Whether `now` can return the cached value."""
-        return self._known[0] == self._age
+        return self._known[0] == self._generation
 
     @property
     def has_read(self) -> bool:
@@ -63,7 +63,7 @@ class FollowedRecords(Generic[T]):
         """Return the value derived from the records as of the last commit."""
         known_age, value = self._known
         # Read the age first, so that the next call picks up any concurrent change.
-        if known_age != (age := self._age):
+        if known_age != (age := self._generation):
             try:
                 value = self._read()
             except CorruptError:
@@ -73,7 +73,7 @@ class FollowedRecords(Generic[T]):
         return value
 
     def _on_change(self, _: list[Change]) -> None:
-        self._age += 1
+        self._generation += 1
 
 
 def read_record(
