@@ -38,7 +38,7 @@ class FollowedRecords(Generic[T]):
         """
         self._read = read
         self._generation = 1
-        self._none = default
+        self._default = default
         self._known = (0, default)
         repository.watch_records(self._on_change, folder, *also)
         if private_folders:
@@ -53,7 +53,7 @@ class FollowedRecords(Generic[T]):
     @property
     def has_read(self) -> bool:
         """Whether the records have ever been read successfully."""
-        return self._known[1] is not self._none
+        return self._known[1] is not self._default
 
     def invalidate(self) -> None:
         """Invalidate the cache, so that the next call of `now` reads the records again."""
