@@ -52,7 +52,7 @@ class RecordSchema(Generic[R]):
         """Path of the folder."""
         return join(SYSTEM, self.folder)
 
-    def at(self, record: str) -> TreePath:
+    def record_path(self, record: str) -> TreePath:
         """Return the path of a record."""
         return join(self.path, record + _SUFFIX)
 
@@ -67,7 +67,7 @@ class RecordStore(Generic[R]):
     def get(self, record: str) -> R | None:
         """Return a record by name; None when it does not exist or cannot be read."""
         with self.repository.view() as view:
-            entry = view.live_entry(self.shape.at(record))
+            entry = view.live_entry(self.shape.record_path(record))
         return self.joined(entry)
 
     def all(self, start: str = "") -> Iterator[tuple[str, R]]:
@@ -78,7 +78,7 @@ class RecordStore(Generic[R]):
         for key, data in items:
             path = from_key(key)
             own = name(path).removesuffix(_SUFFIX)
-            record = self.joined(decode_entry(data)) if path == self.shape.at(own) else None
+            record = self.joined(decode_entry(data)) if path == self.shape.record_path(own) else None
             if record is not None:
                 yield own, record
 
@@ -130,7 +130,7 @@ class RecordEditor(Generic[R]):
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `RecordStore.get`."""
-        return self._register.joined(self.draft.entry(to_key(self._register.shape.at(record))))
+        return self._register.joined(self.draft.entry(to_key(self._register.shape.record_path(record))))
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
@@ -144,14 +144,14 @@ class RecordEditor(Generic[R]):
 
     def changed_at(self, record: str) -> int:
         """Return when a record was last changed; milliseconds since the Unix epoch."""
-        visible = self.draft.live(self._register.shape.at(record))
+        visible = self.draft.live(self._register.shape.record_path(record))
         return 0 if visible is None else visible.winner.updated
 
     def put(self, record: str, state: R) -> None:
         """Write a record."""
         store = self._register
-        put_record(store.repository, self.draft, store.shape.at(record), state.to_json())
+        put_record(store.repository, self.draft, store.shape.record_path(record), state.to_json())
 
     def remove(self, record: str) -> None:
         """Delete a record with all its versions."""
-        delete_record(self.draft, self._register.shape.at(record))
+        delete_record(self.draft, self._register.shape.record_path(record))

@@ -219,7 +219,7 @@ def test_malformed_records_are_ignored(node: Repository, shape: json_records.Rec
     for number, data in enumerate(
         [b"", b"nonsense", b"[" * 10_000, b" " * (shape.limit + 1), b"{}"]
     ):
-        put_record(node, shape.at(str(number)), data)
+        put_record(node, shape.record_path(str(number)), data)
     register = json_records.RecordStore(node, shape)
     assert (list(register.all()), register.get("1")) == ([], None)
 
