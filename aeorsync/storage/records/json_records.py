@@ -62,30 +62,30 @@ class RecordStore(Generic[R]):
 
     def __init__(self, repository: PlainRepository, schema: RecordSchema[R]) -> None:
         self.repository = repository
-        self.shape = schema
+        self.schema = schema
 
     def get(self, record: str) -> R | None:
         """Return a record by name; None when it does not exist or cannot be read."""
         with self.repository.view() as view:
-            entry = view.live_entry(self.shape.record_path(record))
+            entry = view.live_entry(self.schema.record_path(record))
         return self.joined(entry)
 
     def all(self, start: str = "") -> Iterator[tuple[str, R]]:
         """Yield the names and records whose names begin with ``start``, in order."""
-        prefix = to_key(self.shape.path) + b"\0" + start.encode()
+        prefix = to_key(self.schema.path) + b"\0" + start.encode()
         with self.repository.view() as view:
             items = list(view.live_items(prefix, prefix + b"\xff"))
         for key, data in items:
             path = from_key(key)
             own = name(path).removesuffix(_SUFFIX)
-            record = self.joined(decode_entry(data)) if path == self.shape.record_path(own) else None
+            record = self.joined(decode_entry(data)) if path == self.schema.record_path(own) else None
             if record is not None:
                 yield own, record
 
     def is_empty(self) -> bool:
         """Whether there are no records at all."""
         with self.repository.view() as view:
-            return not view.has_inside(to_key(self.shape.path))
+            return not view.has_inside(to_key(self.schema.path))
 
     def commit(
         self, operation: Callable[["RecordEditor[R]"], T], by: Intent = NODE_INTENT
@@ -110,13 +110,13 @@ class RecordStore(Generic[R]):
         versions = [self._read(v.content) for v in (winner, *others)]
         known = [record for record in versions if record is not None]
         # An unreadable version may have revoked a permission, so the record is not used.
-        return self.shape.join(known) if len(known) == len(versions) else None
+        return self.schema.join(known) if len(known) == len(versions) else None
 
     def _read(self, content: Content) -> R | None:
-        if content.size > self.shape.limit:
+        if content.size > self.schema.limit:
             return None
         try:
-            return self.shape.read(b"".join(self.repository.read(content)))
+            return self.schema.read(b"".join(self.repository.read(content)))
         except BadRequestError:
             return None
 
@@ -130,11 +130,11 @@ class RecordEditor(Generic[R]):
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `RecordStore.get`."""
-        return self._register.joined(self.draft.entry(to_key(self._register.shape.record_path(record))))
+        return self._register.joined(self.draft.entry(to_key(self._register.schema.record_path(record))))
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
-        paths = map(from_key, self.draft.keys_inside(self._register.shape.path))
+        paths = map(from_key, self.draft.keys_inside(self._register.schema.path))
         names = (name(path).removesuffix(_SUFFIX) for path in paths)
         return [one for one in names if one.startswith(start)]
 
@@ -144,14 +144,14 @@ class RecordEditor(Generic[R]):
 
     def changed_at(self, record: str) -> int:
         """Return when a record was last changed; milliseconds since the Unix epoch."""
-        visible = self.draft.live(self._register.shape.record_path(record))
+        visible = self.draft.live(self._register.schema.record_path(record))
         return 0 if visible is None else visible.winner.updated
 
     def put(self, record: str, state: R) -> None:
         """Write a record."""
         store = self._register
-        put_record(store.repository, self.draft, store.shape.record_path(record), state.to_json())
+        put_record(store.repository, self.draft, store.schema.record_path(record), state.to_json())
 
     def remove(self, record: str) -> None:
         """Delete a record with all its versions."""
-        delete_record(self.draft, self._register.shape.record_path(record))
+        delete_record(self.draft, self._register.schema.record_path(record))

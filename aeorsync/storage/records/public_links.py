@@ -84,7 +84,7 @@ class PublicLinks:
 
     @cached_property
     def _known(self) -> FollowedRecords[Mapping[str, KeyRecord]]:
-        return FollowedRecords(self._repository, self._keys.shape.path, self._read, {})
+        return FollowedRecords(self._repository, self._keys.schema.path, self._read, {})
 
     def _read(self) -> Mapping[str, KeyRecord]:
         records = (record for _, record in self._keys.all())
