@@ -68,7 +68,7 @@ class RecordStore(Generic[R]):
         """Return a record by name; None when it does not exist or cannot be read."""
         with self.repository.view() as view:
             entry = view.live_entry(self.schema.record_path(record))
-        return self.joined(entry)
+        return self.merge_versions(entry)
 
     def all(self, start: str = "") -> Iterator[tuple[str, R]]:
         """Yield the names and records whose names begin with ``start``, in order."""
@@ -78,7 +78,7 @@ class RecordStore(Generic[R]):
         for key, data in items:
             path = from_key(key)
             own = name(path).removesuffix(_SUFFIX)
-            record = self.joined(decode_entry(data)) if path == self.schema.record_path(own) else None
+            record = self.merge_versions(decode_entry(data)) if path == self.schema.record_path(own) else None
             if record is not None:
                 yield own, record
 
@@ -101,7 +101,7 @@ class RecordStore(Generic[R]):
         """Return an editor for the records in a draft. Only the writer thread may call this."""
         return RecordEditor(self, draft)
 
-    def joined(self, entry: Entry | None) -> R | None:
+    def merge_versions(self, entry: Entry | None) -> R | None:
         """Return the record merged from all versions, including hidden versions."""
         if entry is None or any(version.deleted for version in entry.versions):
             return None
@@ -130,7 +130,7 @@ class RecordEditor(Generic[R]):
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `RecordStore.get`."""
-        return self._register.joined(self.draft.entry(to_key(self._register.schema.record_path(record))))
+        return self._register.merge_versions(self.draft.entry(to_key(self._register.schema.record_path(record))))
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
