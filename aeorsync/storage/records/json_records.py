@@ -125,16 +125,16 @@ class RecordStore(Generic[R]):
 class RecordEditor(Generic[R]):
     """Reads and changes the records of one folder in a draft."""
 
-    _register: RecordStore[R]
+    _store: RecordStore[R]
     draft: Draft
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `RecordStore.get`."""
-        return self._register.merge_versions(self.draft.entry(to_key(self._register.schema.record_path(record))))
+        return self._store.merge_versions(self.draft.entry(to_key(self._store.schema.record_path(record))))
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
-        paths = map(from_key, self.draft.keys_inside(self._register.schema.path))
+        paths = map(from_key, self.draft.keys_inside(self._store.schema.path))
         names = (name(path).removesuffix(_SUFFIX) for path in paths)
         return [one for one in names if one.startswith(start)]
 
@@ -144,14 +144,14 @@ class RecordEditor(Generic[R]):
 
     def changed_at(self, record: str) -> int:
         """Return when a record was last changed; milliseconds since the Unix epoch."""
-        visible = self.draft.live(self._register.schema.record_path(record))
+        visible = self.draft.live(self._store.schema.record_path(record))
         return 0 if visible is None else visible.winner.updated
 
     def put(self, record: str, state: R) -> None:
         """Write a record."""
-        store = self._register
+        store = self._store
         put_record(store.repository, self.draft, store.schema.record_path(record), state.to_json())
 
     def remove(self, record: str) -> None:
         """Delete a record with all its versions."""
-        delete_record(self.draft, self._register.schema.record_path(record))
+        delete_record(self.draft, self._store.schema.record_path(record))
