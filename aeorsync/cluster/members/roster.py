@@ -164,7 +164,7 @@ class Roster:
     async def restore_former_members(self, linked: Collection[int]) -> None:
         """Restore the members of a former cluster if this node is linked to one of them."""
         with suppress(AeorError):  # on a full disk, the next call tries again
-            await blocking.run(self._records.restore_if_met, linked)
+            await blocking.run(self._records.restore_if_reconnected, linked)
 
     async def is_removed(self, node_id: int) -> bool:
         """Return whether a node was removed from the cluster."""

@@ -102,7 +102,7 @@ class Members:
             self._set_left_marks(_find_departed_members(self._children()), left=False)
             _LEFT.remove(self._repository)
 
-    def restore_if_met(self, linked: Collection[int]) -> None:
+    def restore_if_reconnected(self, linked: Collection[int]) -> None:
         """Restore members marked as left if this node is one of them or connected to one."""
         marked = _find_departed_members(self._children())
         if not marked.isdisjoint((*linked, self._repository.head.node)):
