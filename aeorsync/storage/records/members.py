@@ -121,7 +121,7 @@ class Members:
         if states:
             self._repository.commit(operation).result()
 
-    def rejoin(self, left: Collection[int] = (), *, through: int | None = None) -> None:
+    def prepare_join(self, left: Collection[int] = (), *, through: int | None = None) -> None:
         """Prepare to join a cluster ``through`` one of its nodes.
 
         The members that `leave` has excluded are restored if that node is one of them. ``left``

@@ -60,7 +60,7 @@ def test_former_members_stay_marked_as_left_until_one_is_met_again(
     members.write([own, 5, 6, 99])
     members.remove(99)
     members.leave()
-    members.rejoin(through=88)  # which forgets the local record
+    members.prepare_join(through=88)  # which forgets the local record
     assert standing(node) == {own: False, 99: True}
     assert members.left() == {5, 6}
     members.restore_if_reconnected([88])
