@@ -204,7 +204,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     )
     # The record is written first, so that no node gets the key without one.
     await _write_join_record(call, record)
-    left = tuple(sorted(await blocking.run(Members(node.repository).left)))
+    left = tuple(sorted(await blocking.run(Members(node.repository).former_cluster_members)))
     reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
     return json_response(reply, headers=NO_STORE)
 

@@ -96,7 +96,7 @@ class Members:
 
     def _prepare_exchange(self, node_ids: Collection[int]) -> None:
         """Prepare the records of former members for an exchange with the given nodes."""
-        if self.left().isdisjoint(node_ids):
+        if self.former_cluster_members().isdisjoint(node_ids):
             self._set_left_marks(_LEFT.read(self._repository) or (), left=True)
         else:
             self._set_left_marks(_find_departed_members(self._children()), left=False)
@@ -140,10 +140,10 @@ class Members:
         This is stored in a local record, not in the cluster's records, so no node treats those
         members as removed if the nodes reconnect.
         """
-        others = self.all().keys() - {self._repository.head.node} | self.left()
+        others = self.all().keys() - {self._repository.head.node} | self.former_cluster_members()
         _LEFT.write(self._repository, sorted(others))
 
-    def left(self) -> frozenset[int]:
+    def former_cluster_members(self) -> frozenset[int]:
         """Return the members of clusters that any node of this cluster has left."""
         return self._left(self._children())
 
@@ -159,7 +159,7 @@ class Members:
     def gone(self) -> frozenset[int]:
         """Return the ids of removed nodes and of the members of clusters that were left."""
         removed = (one.node_id for one in self.all().values() if one.is_removed)
-        return self.left().union(removed)
+        return self.former_cluster_members().union(removed)
 
     def remove(self, node_id: int, by: Intent = NODE_INTENT) -> None:
         """Remove a node permanently; durable on return."""

@@ -62,8 +62,8 @@ def test_former_members_stay_marked_as_left_until_one_is_met_again(
     members.leave()
     members.prepare_join(through=88)  # which forgets the local record
     assert standing(node) == {own: False, 99: True}
-    assert members.left() == {5, 6}
+    assert members.former_cluster_members() == {5, 6}
     members.restore_if_reconnected([88])
-    assert members.left() == {5, 6}
+    assert members.former_cluster_members() == {5, 6}
     members.restore_if_reconnected([88, 5])
     assert standing(node) == {own: False, 5: False, 6: False, 99: True}
