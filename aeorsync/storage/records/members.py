@@ -78,7 +78,7 @@ class Members:
         """Return all members, including removed members, keyed and sorted by node id."""
         children = self._children()
         read = (self._membership(child) for child in children)
-        left = self._left(children)
+        left = self._former_cluster_members(children)
         found = {one.node_id: one for one in read if one is not None and one.node_id not in left}
         return dict(sorted(found.items()))
 
@@ -145,9 +145,9 @@ class Members:
 
     def former_cluster_members(self) -> frozenset[int]:
         """Return the members of clusters that any node of this cluster has left."""
-        return self._left(self._children())
+        return self._former_cluster_members(self._children())
 
-    def _left(self, children: list[Child]) -> frozenset[int]:
+    def _former_cluster_members(self, children: list[Child]) -> frozenset[int]:
         marked = _find_departed_members(children)
         noted = frozenset(_LEFT.read(self._repository) or ())
         return noted if self._repository.head.node in marked else noted | marked
