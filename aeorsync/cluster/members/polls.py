@@ -193,7 +193,7 @@ class TombstonePolls:
             self._publish_query(poll.asked, members, held)
             return []
         self._publish_query((), members, None)
-        known = members | self._members.gone()
+        known = members | self._members.removed_or_former_ids()
         if not all(replies[node].members <= known for node in asked):
             return []
         return self._droppable_tombstones(poll.asked, poll.first, held, unacknowledged)

@@ -156,7 +156,7 @@ class Members:
         with self._repository.view() as view:
             return list(view.children(MEMBERS, system=True))
 
-    def gone(self) -> frozenset[int]:
+    def removed_or_former_ids(self) -> frozenset[int]:
         """Return the ids of removed nodes and of the members of clusters that were left."""
         removed = (one.node_id for one in self.all().values() if one.is_removed)
         return self.former_cluster_members().union(removed)

@@ -63,7 +63,7 @@ def test_node_that_left_gets_a_new_id_and_keeps_its_write_rights(folder: DataFol
         assert own not in {7, 8, 9}
         assert (files(repository), members.all()) == ({"/photos/a": b"one"}, {})
         members.write((own, 10))
-        assert (members.all().keys(), members.gone()) == ({own, 10}, {7, 8})
+        assert (members.all().keys(), members.removed_or_former_ids()) == ({own, 10}, {7, 8})
         assert repository.policies.at(parse("/photos/a")).writers == tuple(sorted((7, own)))
         assert repository.policies.at(parse("/films/a")).writers == (8,)
 
