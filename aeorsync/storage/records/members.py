@@ -76,7 +76,7 @@ class Members:
 
     def all(self) -> dict[int, Membership]:
         """Return all members, including removed members, keyed and sorted by node id."""
-        children = self._children()
+        children = self._list_records()
         read = (self._membership(child) for child in children)
         left = self._former_cluster_members(children)
         found = {one.node_id: one for one in read if one is not None and one.node_id not in left}
@@ -99,12 +99,12 @@ class Members:
         if self.former_cluster_members().isdisjoint(node_ids):
             self._set_left_marks(_LEFT.read(self._repository) or (), left=True)
         else:
-            self._set_left_marks(_find_departed_members(self._children()), left=False)
+            self._set_left_marks(_find_departed_members(self._list_records()), left=False)
             _LEFT.remove(self._repository)
 
     def restore_if_reconnected(self, linked: Collection[int]) -> None:
         """Restore members marked as left if this node is one of them or connected to one."""
-        marked = _find_departed_members(self._children())
+        marked = _find_departed_members(self._list_records())
         if not marked.isdisjoint((*linked, self._repository.head.node)):
             self._set_left_marks(marked, left=False)
 
@@ -145,14 +145,14 @@ class Members:
 
     def former_cluster_members(self) -> frozenset[int]:
         """Return the members of clusters that any node of this cluster has left."""
-        return self._former_cluster_members(self._children())
+        return self._former_cluster_members(self._list_records())
 
     def _former_cluster_members(self, children: list[Child]) -> frozenset[int]:
         marked = _find_departed_members(children)
         noted = frozenset(_LEFT.read(self._repository) or ())
         return noted if self._repository.head.node in marked else noted | marked
 
-    def _children(self) -> list[Child]:
+    def _list_records(self) -> list[Child]:
         with self._repository.view() as view:
             return list(view.children(MEMBERS, system=True))
 
