@@ -77,7 +77,7 @@ class Members:
     def all(self) -> dict[int, Membership]:
         """Return all members, including removed members, keyed and sorted by node id."""
         children = self._list_records()
-        read = (self._membership(child) for child in children)
+        read = (self._read_membership(child) for child in children)
         left = self._former_cluster_members(children)
         found = {one.node_id: one for one in read if one is not None and one.node_id not in left}
         return dict(sorted(found.items()))
@@ -181,7 +181,7 @@ class Members:
         content = self._repository.store_bytes(msgspec.json.encode(record))
         return FileState(content, "application/json")
 
-    def _membership(self, child: Child) -> Membership | None:
+    def _read_membership(self, child: Child) -> Membership | None:
         # A peer may write any file to this folder, so only valid record names are accepted.
         if child.entry is None or not _NAME.match(name(child.path)):
             return None
