@@ -168,7 +168,7 @@ class Members:
 
     def acks(self, view: View) -> dict[int, Ack]:
         """Return the acknowledgement of each node in a view, by node id."""
-        read = (self._ack(child) for child in view.children(ACKS, system=True))
+        read = (self._read_ack(child) for child in view.children(ACKS, system=True))
         return {ack.node_id: ack for ack in read if ack is not None}
 
     def acknowledge(self, ack: Ack) -> None:
@@ -210,7 +210,7 @@ class Members:
         except DECODE_ERRORS:
             return False
 
-    def _ack(self, child: Child) -> Ack | None:
+    def _read_ack(self, child: Child) -> Ack | None:
         if child.version is None or child.entry is None or len(child.entry.versions) > 1:
             # A restored database has written a second version, so neither is reliable.
             return None
