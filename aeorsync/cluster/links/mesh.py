@@ -182,7 +182,7 @@ class Mesh:
         self._roster.facts.update_own(
             linked=tuple(sorted(linked)), limited=tuple(sorted(limited)), topology=topology
         )
-        if not self._roster.facts.is_told:
+        if not self._roster.facts.is_published:
             await blocking.run(self._roster.facts.tell)
 
     def _is_in_first_sync(self) -> bool:

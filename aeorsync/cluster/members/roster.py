@@ -158,7 +158,7 @@ class Roster:
             self._cached_generation = (
                 0  # members of a cluster that this node had left may count again
             )
-        if not self.facts.is_told:
+        if not self.facts.is_published:
             await blocking.run(self.facts.tell)
 
     async def restore_former_members(self, linked: Collection[int]) -> None:

@@ -116,7 +116,7 @@ class NodeMetadataStore:
         self._known: _CachedFacts | None = None
         self._reached: set[str] = set()
         self.own = own  # this node's metadata; None if it publishes none
-        self.is_told = own is None  # whether `own` has been published
+        self.is_published = own is None  # whether `own` has been published
         if own is not None and (before := self._stored.now().facts.get(self._node_id)):
             # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
@@ -133,7 +133,7 @@ class NodeMetadataStore:
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
         self.own = msgspec.structs.replace(self.own, **changes)
-        self.is_told = False
+        self.is_published = False
 
     def record_reachable_address(self, address: str) -> None:
         """Record an address at which another node has just reached this node.
@@ -172,7 +172,7 @@ class NodeMetadataStore:
             record = self._repository.store_bytes(msgspec.json.encode(metadata))
             state = FileState(record, "application/json")
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
-            self.is_told = metadata is self.own
+            self.is_published = metadata is self.own
 
     def _now(self) -> _CachedFacts:
         """Return the metadata of all nodes, including this node's unpublished changes."""

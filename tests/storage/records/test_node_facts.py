@@ -24,9 +24,9 @@ def write(node: Repository, file: str, data: bytes) -> None:
 def test_node_facts_are_written_only_when_they_change(node: Repository) -> None:
     book = NodeMetadataStore(node, NAS)
     assert book.all() == {7: NAS}
-    assert not book.is_told
+    assert not book.is_published
     book.tell()
-    assert book.is_told
+    assert book.is_published
     assert NodeMetadataStore(node).all() == {7: NAS}
     seq = node.head.seq
     NodeMetadataStore(node, NAS).tell()
