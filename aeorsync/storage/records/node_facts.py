@@ -153,11 +153,11 @@ class NodeMetadataStore:
 
     def all(self) -> Mapping[int, NodeFacts]:
         """Return the metadata by node id."""
-        return self._now().facts
+        return self._current().facts
 
     def names(self) -> Mapping[int, str]:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
-        return self._now().names
+        return self._current().names
 
     def tell(self) -> None:
         """Write this node's record unless it is up to date; durable on return.
@@ -174,7 +174,7 @@ class NodeMetadataStore:
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
             self.is_published = metadata is self.own
 
-    def _now(self) -> _CachedFacts:
+    def _current(self) -> _CachedFacts:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.now(), self.own, self._known
         if known is None or known.told is not stored or known.own is not own:
