@@ -54,7 +54,7 @@ class Placement:
         self._node_id = repository.head.node
         self._policies = policies
         self._members = Members(repository)
-        self._facts = NodeMetadataStore(repository)
+        self._metadata = NodeMetadataStore(repository)
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
@@ -217,7 +217,7 @@ class Placement:
         return known.compute_map(rule, without) if without else known.map(rule)
 
     def _now(self) -> "_PlacementCache":
-        metadata, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
+        metadata, failed, roles, known = self._metadata.all(), self.failed, self.roles.all(), self._known
         if known is None or not known.matches_inputs(metadata, failed, roles):
             members = self._members.all().values()
             sites = [
