@@ -58,7 +58,7 @@ class Placement:
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
-        self._owed = _OWED.read(repository)
+        self._missing_token = _OWED.read(repository)
         self.has_lost_packs = MISSING.read(repository) is not None  # see `ContentPlacement`
         if self.has_lost_packs:
             self.mark_content_missing()
@@ -116,14 +116,14 @@ class Placement:
     def owed(self) -> bytes | None:
         """A token for the last call of `mark_content_missing`; None if no content is missing."""
         if self._repository.store.is_shared:  # other processes also call `mark_content_missing`
-            self._owed = _OWED.read(self._repository)
-        return self._owed
+            self._missing_token = _OWED.read(self._repository)
+        return self._missing_token
 
     def mark_content_missing(self) -> None:
         """See `ContentPlacement`."""
         token = b"%d" % randomness.bits(64)
         _OWED.write(self._repository, token)
-        self._owed = token
+        self._missing_token = token
 
     def pay(self, token: bytes | None) -> None:
         """Record that no content is missing, unless `token` has changed in the meantime.
@@ -134,7 +134,7 @@ class Placement:
         if token is not None and token == self.owed:
             MISSING.remove(self._repository)
             _OWED.remove(self._repository)
-            self._owed, self.has_lost_packs = None, False
+            self._missing_token, self.has_lost_packs = None, False
 
     def begin(self) -> tuple[str, str]:
         """Return `digest` and `whole_as` at the start of a scan for missing content."""
