@@ -176,7 +176,7 @@ class Rebalancer:
 
     async def _fetch_assigned_content(self) -> bool:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
-        owed = await blocking.run(lambda: self._placement.owed)
+        owed = await blocking.run(lambda: self._placement.missing_content_token)
         if owed is not None:
             # Owed content is recorded before the commit that causes it becomes visible.
             await blocking.await_result(self._repository.commit(lambda _: None))

@@ -110,10 +110,10 @@ class Placement:
     def has_missing_content(self) -> bool:
         """See `ContentPlacement`."""
         is_lifted = bool(self.whole_as) and not self.is_limited
-        return self.owed is not None or is_lifted
+        return self.missing_content_token is not None or is_lifted
 
     @property
-    def owed(self) -> bytes | None:
+    def missing_content_token(self) -> bytes | None:
         """A token for the last call of `mark_content_missing`; None if no content is missing."""
         if self._repository.store.is_shared:  # other processes also call `mark_content_missing`
             self._missing_token = _OWED.read(self._repository)
@@ -131,7 +131,7 @@ class Placement:
         Call this method in the writer thread, so that no commit calls `mark_content_missing`
         concurrently.
         """
-        if token is not None and token == self.owed:
+        if token is not None and token == self.missing_content_token:
             MISSING.remove(self._repository)
             _OWED.remove(self._repository)
             self._missing_token, self.has_lost_packs = None, False

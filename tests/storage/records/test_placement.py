@@ -16,9 +16,9 @@ def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(
     caretaker, other = (Placement(repository, Policies(repository)) for _ in range(2))
     other.mark_content_missing()
     assert caretaker.has_missing_content
-    before = caretaker.owed
+    before = caretaker.missing_content_token
     other.mark_content_missing()
     caretaker.pay(before)
     assert caretaker.has_missing_content
-    caretaker.pay(caretaker.owed)
+    caretaker.pay(caretaker.missing_content_token)
     assert not other.has_missing_content
