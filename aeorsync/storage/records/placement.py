@@ -125,7 +125,7 @@ class Placement:
         _OWED.write(self._repository, token)
         self._missing_token = token
 
-    def pay(self, token: bytes | None) -> None:
+    def clear_missing_content(self, token: bytes | None) -> None:
         """Record that no content is missing, unless `token` has changed in the meantime.
 
         Call this method in the writer thread, so that no commit calls `mark_content_missing`

@@ -18,7 +18,7 @@ def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(
     assert caretaker.has_missing_content
     before = caretaker.missing_content_token
     other.mark_content_missing()
-    caretaker.pay(before)
+    caretaker.clear_missing_content(before)
     assert caretaker.has_missing_content
-    caretaker.pay(caretaker.missing_content_token)
+    caretaker.clear_missing_content(caretaker.missing_content_token)
     assert not other.has_missing_content
