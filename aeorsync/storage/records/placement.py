@@ -29,7 +29,7 @@ from aeorsync.storage.tree.views import is_system_key
 _OWED: Final = Note("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
 _WHOLE: Final = Note("placement", "whole", TEXT)
-"""Local record of `Placement.whole_as`, on a node that does not store all content."""
+"""Local record of `Placement.complete_digest`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()
 Rule: TypeAlias = tuple[int | None, tuple[str, ...]]
@@ -65,7 +65,7 @@ class Placement:
         # The `digest` from when this node last had all its assigned content; empty if that was all
         # content. It is set to a different value once the placement has changed and content was
         # skipped.
-        self.whole_as = _WHOLE.read(repository) or ""
+        self.complete_digest = _WHOLE.read(repository) or ""
         self._partial_marked_for: tuple[object, object] = (None, None)
         self._known: _PlacementCache | None = None
 
@@ -94,7 +94,7 @@ class Placement:
         before, now = self._partial_marked_for, (known, self._policies.table)
         if before[0] is not now[0] or before[1] is not now[1]:
             self._partial_marked_for = now
-            if self.digest != self.whole_as:
+            if self.digest != self.complete_digest:
                 self._set_whole(f"not {randomness.bits(64)}")
 
     @property
@@ -109,7 +109,7 @@ class Placement:
     @property
     def has_missing_content(self) -> bool:
         """See `ContentPlacement`."""
-        is_lifted = bool(self.whole_as) and not self.is_limited
+        is_lifted = bool(self.complete_digest) and not self.is_limited
         return self.missing_content_token is not None or is_lifted
 
     @property
@@ -137,14 +137,14 @@ class Placement:
             self._missing_token, self.has_lost_packs = None, False
 
     def begin(self) -> tuple[str, str]:
-        """Return `digest` and `whole_as` at the start of a scan for missing content."""
+        """Return `digest` and `complete_digest` at the start of a scan for missing content."""
         if self.is_limited:
             self._mark_partial(self._now())
-        return self.digest, self.whole_as
+        return self.digest, self.complete_digest
 
     def record_complete(self, digest: str, before: str) -> None:
         """Record that this node has all content assigned to it at the time of `begin`."""
-        if before == self.whole_as != digest:
+        if before == self.complete_digest != digest:
             self._set_whole(digest)
 
     def _set_whole(self, text: str) -> None:
@@ -152,7 +152,7 @@ class Placement:
             _WHOLE.write(self._repository, text)
         else:
             _WHOLE.remove(self._repository)
-        self.whole_as = text
+        self.complete_digest = text
 
     def share(self, key: bytes) -> Share | None:
         """Return the share of the file at a tree key, or None if all nodes store the file.
