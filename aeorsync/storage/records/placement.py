@@ -95,7 +95,7 @@ class Placement:
         if before[0] is not now[0] or before[1] is not now[1]:
             self._partial_marked_for = now
             if self.digest != self.complete_digest:
-                self._set_whole(f"not {randomness.bits(64)}")
+                self._set_complete_digest(f"not {randomness.bits(64)}")
 
     @property
     def is_leaving(self) -> bool:
@@ -145,9 +145,9 @@ class Placement:
     def record_complete(self, digest: str, before: str) -> None:
         """Record that this node has all content assigned to it at the time of `begin`."""
         if before == self.complete_digest != digest:
-            self._set_whole(digest)
+            self._set_complete_digest(digest)
 
-    def _set_whole(self, text: str) -> None:
+    def _set_complete_digest(self, text: str) -> None:
         if text:
             _WHOLE.write(self._repository, text)
         else:
