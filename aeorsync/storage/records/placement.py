@@ -79,7 +79,7 @@ class Placement:
         group = self.share(key)
         if group is None:
             return True
-        known = self._now()
+        known = self._current_cache()
         holders = known.map((group.copies, group.zones)).holders(group.partition)
         is_ours = self._node_id in holders or self._node_id not in known.bound
         if not is_ours:
@@ -139,7 +139,7 @@ class Placement:
     def begin(self) -> tuple[str, str]:
         """Return `digest` and `complete_digest` at the start of a scan for missing content."""
         if self.is_limited:
-            self._mark_partial(self._now())
+            self._mark_partial(self._current_cache())
         return self.digest, self.complete_digest
 
     def record_complete(self, digest: str, before: str) -> None:
@@ -177,7 +177,7 @@ class Placement:
         group = self.share(to_key(path))
         if group is None:
             return None
-        return self._now().map((group.copies, group.zones)).holders(group.partition) or None
+        return self._current_cache().map((group.copies, group.zones)).holders(group.partition) or None
 
     def all_holders(self) -> set[tuple[int, ...]]:
         """Return every value other than None that `holders` can return."""
@@ -189,7 +189,7 @@ class Placement:
         """A short string that changes whenever the assignment of holders changes."""
         if not self.is_limited:
             return ""
-        known, rules = self._now(), self.rules()
+        known, rules = self._current_cache(), self.rules()
         maps = [known.map(rule).digest for rule in rules.values() if rule != EVERYWHERE]
         return content_hash(repr((rules, maps)).encode()).hex()[:_DIGITS]
 
@@ -204,19 +204,19 @@ class Placement:
     @property
     def nodes(self) -> AbstractSet[int]:
         """The nodes across which files are distributed, including leaving nodes."""
-        return self._now().bound
+        return self._current_cache().bound
 
     @property
     def leaving(self) -> AbstractSet[int]:
         """The nodes that are leaving."""
-        return self._now().leaving
+        return self._current_cache().leaving
 
     def map(self, rule: Rule, without: AbstractSet[int] = _NO_NODES) -> PlacementMap:
         """Return the placement map for a rule, optionally excluding some nodes."""
-        known = self._now()
+        known = self._current_cache()
         return known.compute_map(rule, without) if without else known.map(rule)
 
-    def _now(self) -> "_PlacementCache":
+    def _current_cache(self) -> "_PlacementCache":
         metadata, failed, roles, known = self._metadata.all(), self.failed, self.roles.all(), self._known
         if known is None or not known.matches_inputs(metadata, failed, roles):
             members = self._members.all().values()
