@@ -191,7 +191,7 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
 def _folder(
     placement: Placement, rule: Rule, folders: list[str], names: Mapping[int, str], chosen: range
 ) -> FolderPlacement:
-    found = placement.map(rule)
+    found = placement.placement_map(rule)
     shares = [
         NodeShare(one, names.get(one), found.count_held(one), found.count_owned(one))
         for one in sorted(placement.nodes)

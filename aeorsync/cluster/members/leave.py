@@ -101,7 +101,7 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
     unkept = [
         to_glob(folder)
         for folder, rule in placement.rules().items()
-        if rule != EVERYWHERE and not all(placement.map(rule, alone).partitions)
+        if rule != EVERYWHERE and not all(placement.placement_map(rule, alone).partitions)
     ]
     count = size = 0
     examples: list[str] = []

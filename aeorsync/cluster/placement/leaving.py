@@ -188,7 +188,7 @@ class Departure:
     def _require_enough(self) -> None:
         """Check that the others can keep as many copies as the folders ask for. Blocking."""
         for folder, rule in self._placement.rules().items():
-            holders = self._placement.map(rule, frozenset((self._node_id,))).partitions
+            holders = self._placement.placement_map(rule, frozenset((self._node_id,))).partitions
             left, wanted = min(map(len, holders)), rule[0] or 1
             if left < wanted:
                 raise ConflictError(

@@ -182,7 +182,7 @@ class Placement:
     def all_holders(self) -> set[tuple[int, ...]]:
         """Return every value other than None that `holders` can return."""
         rules = {*self.rules().values()} - {EVERYWHERE}
-        return {nodes for rule in rules for nodes in self.map(rule).partitions if nodes}
+        return {nodes for rule in rules for nodes in self.placement_map(rule).partitions if nodes}
 
     @property
     def digest(self) -> str:
@@ -211,7 +211,7 @@ class Placement:
         """The nodes that are leaving."""
         return self._current_cache().leaving
 
-    def map(self, rule: Rule, without: AbstractSet[int] = _NO_NODES) -> PlacementMap:
+    def placement_map(self, rule: Rule, without: AbstractSet[int] = _NO_NODES) -> PlacementMap:
         """Return the placement map for a rule, optionally excluding some nodes."""
         known = self._current_cache()
         return known.compute_map(rule, without) if without else known.map(rule)
