@@ -81,7 +81,7 @@ class Placement:
             return True
         known = self._current_cache()
         holders = known.map((group.copies, group.zones)).holders(group.partition)
-        is_ours = self._node_id in holders or self._node_id not in known.bound
+        is_ours = self._node_id in holders or self._node_id not in known.limited_nodes
         if not is_ours:
             self._mark_partial(known)
         return is_ours
@@ -204,7 +204,7 @@ class Placement:
     @property
     def nodes(self) -> AbstractSet[int]:
         """The nodes across which files are distributed, including leaving nodes."""
-        return self._current_cache().bound
+        return self._current_cache().limited_nodes
 
     @property
     def leaving(self) -> AbstractSet[int]:
@@ -242,7 +242,7 @@ class _PlacementCache:
         self._facts, self._failed, self._roles, self._sites = metadata, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
         # The nodes that store only their assigned content. All other nodes store everything.
-        self.bound = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
+        self.limited_nodes = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
         self._maps: dict[Rule, PlacementMap] = {}
 
     def matches_inputs(
