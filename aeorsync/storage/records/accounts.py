@@ -39,7 +39,7 @@ MAX_KEYS = 1000
 
 Expired and revoked keys count until `Accounts.remove_expired` removes them, except public links. Root's
 keys count only if they were created with a limited key."""
-MAX_NEW = api_keys.MAX_RECORD // 4
+MAX_NEW_RECORD_BYTES = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
@@ -147,7 +147,7 @@ class Accounts:
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
             made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
-            if len(made.to_json()) > MAX_NEW:
+            if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
                 text = (
                     "the rules of this key, combined with those of its parent keys, are too long"
                 )
