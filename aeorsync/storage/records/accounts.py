@@ -42,7 +42,7 @@ keys count only if they were created with a limited key."""
 MAX_NEW_RECORD_BYTES = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
-KEPT_MS = 90 * DAY_MS
+KEY_RETENTION_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.merge_records, users.MAX_RECORD)
@@ -231,7 +231,7 @@ class Accounts:
         return not self._keys.is_empty()
 
     def remove_expired(self, now_ms: int) -> "Future[tuple[int, int]]":
-        """Delete expired login sessions, and keys that expired or were revoked `KEPT_MS` ago.
+        """Delete expired login sessions, and keys that expired or were revoked `KEY_RETENTION_MS` ago.
 
         The future returns the numbers of deleted login sessions and keys.
         """
@@ -288,7 +288,7 @@ class Accounts:
         if sum(new.user_id != ROOT or bool(record.bounds) for record in keys) >= MAX_KEYS:
             raise ConflictError(
                 f"this user already has {MAX_KEYS} keys; expired and revoked keys are removed "
-                f"after {KEPT_MS // DAY_MS} days"
+                f"after {KEY_RETENTION_MS // DAY_MS} days"
             )
 
     def _reject_identity_key(self, key_id: UUID) -> None:
@@ -306,12 +306,12 @@ def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]
 
 
 def _is_idle(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
-    """Whether a key expired or was revoked more than `KEPT_MS` ago."""
+    """Whether a key expired or was revoked more than `KEY_RETENTION_MS` ago."""
     record = keys.get(name)
     if record is None or record.is_usable(now_ms):
         return False
     changed = keys.changed_at(name) if record.is_revoked else record.expires_at
-    return now_ms - changed > KEPT_MS
+    return now_ms - changed > KEY_RETENTION_MS
 
 
 def _intermediate_keys(records: Sequence[KeyRecord], idle: set[str]) -> set[str]:

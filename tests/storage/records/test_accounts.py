@@ -12,7 +12,7 @@ from aeorsync.core.auth.users import UserRecord
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.records import json_records
 from aeorsync.storage.records.accounts import (
-    KEPT_MS,
+    KEY_RETENTION_MS,
     SESSION_SCHEMA,
     USER_SCHEMA,
     Accounts,
@@ -239,8 +239,8 @@ def test_intermediate_key_is_not_swept_so_revocation_still_cascades(
         chain.append(a.add(new_root_key(clock.now)[1], chain[-1]).result(30).key_id)
     _, first, second, third, fourth, last = chain
     a.revoke([second, third, last]).result(30)
-    clock.now += KEPT_MS + 1000
+    clock.now += KEY_RETENTION_MS + 1000
     assert a.remove_expired(clock.now).result(30) == (0, 1)
     assert a.revoke([first], with_descendants=True).result(30) == {first, fourth}
-    clock.now += KEPT_MS + 1000
+    clock.now += KEY_RETENTION_MS + 1000
     assert a.remove_expired(clock.now).result(30) == (0, 4)
