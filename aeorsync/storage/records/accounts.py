@@ -50,7 +50,7 @@ USERS = USER_SCHEMA.path
 SESSION_SCHEMA = RecordSchema(
     "refresh", LoginSession.from_json, refresh_tokens.merge_records, refresh_tokens.MAX_RECORD
 )
-SESSION_KEPT_MS = DAY_MS
+SESSION_RETENTION_MS = DAY_MS
 """How long an expired login session is kept, since the clocks of nodes differ."""
 
 
@@ -536,4 +536,4 @@ def _evict_oldest_sessions(
 
 
 def _is_expired(chain: LoginSession | None, now_ms: int) -> bool:
-    return chain is not None and now_ms - chain.expires_at > SESSION_KEPT_MS
+    return chain is not None and now_ms - chain.expires_at > SESSION_RETENTION_MS
