@@ -241,7 +241,7 @@ class Accounts:
         unusable_keys = [name for name, record in self._keys.all() if not record.is_usable(now_ms)]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
-            idle = [name for name in unusable_keys if _is_idle(keys, name, now_ms)]
+            idle = [name for name in unusable_keys if _is_past_retention(keys, name, now_ms)]
             if idle:
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
             for name in idle:
@@ -305,7 +305,7 @@ def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]
     return [record.key_id for record in keys.all() if record.user_id == user_id]
 
 
-def _is_idle(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
+def _is_past_retention(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
     """Whether a key expired or was revoked more than `KEY_RETENTION_MS` ago."""
     record = keys.get(name)
     if record is None or record.is_usable(now_ms):
