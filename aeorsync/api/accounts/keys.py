@@ -66,7 +66,7 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts, new_key, no_key
+from aeorsync.storage.records.accounts import Accounts, new_key, key_not_found_error
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
@@ -320,7 +320,7 @@ async def commit_revocation(
     """
     accounts = call.node.accounts
     if await blocking.run(accounts.by_id, key_id) is None:
-        raise no_key()
+        raise key_not_found_error()
     return await call.commit(
         lambda by: accounts.revoke([key_id], by, with_descendants=with_descendants),
         lambda ids: json_response(
@@ -467,4 +467,4 @@ def _require_visible_key(node: Node, caller: Caller, key_id: UUID) -> None:
     if caller.is_root:
         return
     if all(record.key_id != key_id for record in visible_keys(node, caller).records):
-        raise no_key()
+        raise key_not_found_error()

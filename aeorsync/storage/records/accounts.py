@@ -170,7 +170,7 @@ class Accounts:
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             old = keys.get(str(key_id))
             if old is None:
-                raise no_key()
+                raise key_not_found_error()
             new = change(old)
             keys.put(str(key_id), new)
             return new
@@ -333,7 +333,7 @@ def _intermediate_keys(records: Sequence[KeyRecord], idle: set[str]) -> set[str]
     return found
 
 
-def no_key() -> NotFoundError:
+def key_not_found_error() -> NotFoundError:
     """Return the error for a missing key; a key of another user gets the same error."""
     return NotFoundError("there is no such key")
 
