@@ -32,7 +32,7 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import blocking, randomness
-from aeorsync.storage.records.accounts import no_user
+from aeorsync.storage.records.accounts import user_not_found_error
 
 routes = Routes()
 
@@ -79,7 +79,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     for reply in await blocking.run(_all_user_replies, call.node):
         if reply.user_id == user_id:
             return json_response(reply)
-    raise no_user()
+    raise user_not_found_error()
 
 
 @routes.add(

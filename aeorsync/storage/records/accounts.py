@@ -206,7 +206,7 @@ class Accounts:
         def operation(keys: RecordEditor[KeyRecord]) -> None:
             found = self.users.records.edit(keys.draft)
             if found.get(str(user_id)) is None:
-                raise no_user()
+                raise user_not_found_error()
             found.remove(str(user_id))
             self._revoke(keys, _key_ids_of_user(keys, user_id))
 
@@ -397,7 +397,7 @@ class Users:
         def operation(found: RecordEditor[UserRecord]) -> UserRecord:
             old = found.get(str(user_id))
             if old is None:
-                raise no_user()
+                raise user_not_found_error()
             new = msgspec.structs.replace(change(old), updated_at=found.draft.now_ms)
             if normalize_username(new.username) != normalize_username(old.username):
                 _require_free_name(found, new)
@@ -407,7 +407,7 @@ class Users:
         return self.records.commit(operation, by)
 
 
-def no_user() -> NotFoundError:
+def user_not_found_error() -> NotFoundError:
     """Return the error for a user that does not exist."""
     return NotFoundError("there is no such user")
 
