@@ -26,7 +26,7 @@ from aeorsync.storage.changes.permissions import require_move
 from aeorsync.storage.changes.resolve import discard_version
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import live_versions, state_of
-from aeorsync.storage.records.dav_reads import Entries
+from aeorsync.storage.records.dav_reads import EntryReader
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 
@@ -62,14 +62,14 @@ class ConflictCopy:
 
 @dataclass(frozen=True, slots=True)
 class _UsedNames:
-    entries: Entries
+    entries: EntryReader
     folder: TreePath
 
     def __contains__(self, name: object) -> bool:
         return live_versions(self.entries.entry(to_key(join(self.folder, str(name))))) is not None
 
 
-def copies_of(repository: Repository, entries: Entries, path: TreePath) -> list[ConflictCopy]:
+def copies_of(repository: Repository, entries: EntryReader, path: TreePath) -> list[ConflictCopy]:
     """Return the conflict copies of the file at a path."""
     visible = live_versions(entries.entry(to_key(path)))
     if visible is None or visible.winner.kind != Kind.FILE:

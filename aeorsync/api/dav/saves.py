@@ -43,7 +43,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     DisplacedVersions,
-    Entries,
+    EntryReader,
     Read,
     ReadTable,
     Reread,
@@ -91,7 +91,7 @@ class Client:
     The methods that take a draft change records. `save` must follow in the same operation.
     """
 
-    def __init__(self, call: Call, entries: Entries, now_ms: int | None = None) -> None:
+    def __init__(self, call: Call, entries: EntryReader, now_ms: int | None = None) -> None:
         """``now_ms`` is when the request began, if its body may have taken long."""
         self._call = call
         self._entries = entries

@@ -40,7 +40,7 @@ MAX_PENDING: Final = 10_000
 _DIGEST_BYTES: Final = 8
 
 
-class Entries(Protocol):
+class EntryReader(Protocol):
     """A view or a draft."""
 
     def entry(self, key: bytes) -> Entry | None:
@@ -95,7 +95,7 @@ def digest(secret: bytes, data: bytes) -> bytes:
 class ReadTable:
     """The stored read records of one API key. `save` writes the changes made by `put`."""
 
-    def __init__(self, entries: Entries, owner: bytes) -> None:
+    def __init__(self, entries: EntryReader, owner: bytes) -> None:
         self._entries = entries
         self._owner = owner
         self._slots: dict[int, list[Read]] = {}
