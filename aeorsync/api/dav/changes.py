@@ -60,7 +60,7 @@ from aeorsync.storage.changes.permissions import (
 from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.dav_reads import Read
+from aeorsync.storage.records.dav_reads import ReadRecord
 
 CONDITIONS: Final = (
     header("If-Match", "Only if the file still has this ETag."),
@@ -87,7 +87,7 @@ class _PutOperation:
     is_new: bool = field(default=True, init=False)  # whether nothing was there
     # The client's first record of the path. Like that of a download, it waits for the next batch,
     # which costs less. A later one cannot: after a crash, the stale one would cause a conflict.
-    first_record: Read | None = field(default=None, init=False)
+    first_record: ReadRecord | None = field(default=None, init=False)
 
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
         """Check what depends on the tree, and write; the writer thread calls it."""

@@ -30,7 +30,7 @@ from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
-from aeorsync.storage.records.dav_reads import Read
+from aeorsync.storage.records.dav_reads import ReadRecord
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.dates import parse_date
 
@@ -95,7 +95,7 @@ async def get(call: Call) -> Response:
     return response
 
 
-def _respond(call: Call, requested: TreePath) -> tuple[Response, Read | None]:
+def _respond(call: Call, requested: TreePath) -> tuple[Response, ReadRecord | None]:
     """Return the response, and the record of this read if it needs one. Blocking."""
     node, access = call.node, call.caller.access
     with node.tree.view() as view:

@@ -44,7 +44,7 @@ from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     DisplacedVersions,
     EntryReader,
-    Read,
+    ReadRecord,
     ReadTable,
     Reread,
     SeenVersion,
@@ -79,7 +79,7 @@ class Source:
     """A file before a request deletes, moves or copies it."""
 
     path: TreePath
-    read: Read | None
+    read: ReadRecord | None
     unread: Sequence[Version] = ()
     known: bytes = b""  # digest of the content that the client knows instead of an unread winner
     is_backup: bool = False  # whether a save left it behind; see `Client._is_backup`
@@ -109,7 +109,7 @@ class Client:
             return False
         return read.seen.content == self._content(version)
 
-    def record_of_read(self, path: TreePath, version: Version, *, is_reread: bool) -> Read | None:
+    def record_of_read(self, path: TreePath, version: Version, *, is_reread: bool) -> ReadRecord | None:
         """Return the record for a version that is being sent; None if nothing would change.
 
         With ``is_reread``, the content may never reach the program that has the file open.
@@ -257,15 +257,15 @@ class Client:
 
     # Records
 
-    def _all_reads(self, file: bytes) -> list[Read]:
+    def _all_reads(self, file: bytes) -> list[ReadRecord]:
         """Return the records of all programs for a path, the latest first."""
         pending = self._call.node.files.dav_reads.pending.find(self._owner, file)
         return sorted((*pending, *self._table.find(file)), key=lambda one: -one.at_ms)
 
-    def _last(self, path: TreePath) -> Read | None:
+    def _last(self, path: TreePath) -> ReadRecord | None:
         return self._last_of(self._path_digest(path))
 
-    def _last_of(self, file: bytes) -> Read | None:
+    def _last_of(self, file: bytes) -> ReadRecord | None:
         reads = self._all_reads(file)
         if not reads or (reads[0].removed_ms and not self._is_within(reads[0].removed_ms)):
             return None  # what is there now has nothing to do with the removed file
@@ -275,10 +275,10 @@ class Client:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
-    def _new(self, file: bytes, seen: SeenVersion, **fields: object) -> Read:
+    def _new(self, file: bytes, seen: SeenVersion, **fields: object) -> ReadRecord:
         """Return a record that is later than all others of its path, whatever the clocks say."""
         at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
-        return replace(Read(file, self._program, at_ms, seen), **fields)
+        return replace(ReadRecord(file, self._program, at_ms, seen), **fields)
 
     def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
         entry, read = self._entries.entry(to_key(path)), self._last(path)
@@ -300,20 +300,20 @@ class Client:
         files = (v for v in (shown.winner, *shown.losers) if v.kind == Kind.FILE and not v.deleted)
         return [one for one in files if not covers(base, one.dot)]
 
-    def _is_backup(self, path: TreePath, read: Read, entry: Entry) -> bool:
+    def _is_backup(self, path: TreePath, read: ReadRecord, entry: Entry) -> bool:
         """Whether a save moved a file here, and has brought its unread versions back since."""
         if not read.deletable:
             return False
         unread = self._unread(path, entry, self._covered(read, entry))
         return read.deletable == self._contents_digest(unread)
 
-    def _known(self, read: Read) -> SeenVersion:
+    def _known(self, read: ReadRecord) -> SeenVersion:
         """Return the version that the program behind a record has."""
         if read.reread is not None and self._is_within(read.reread.at_ms, REREAD_MS):
             return read.reread.before
         return read.seen
 
-    def _covered(self, read: Read, entry: Entry) -> Vector:
+    def _covered(self, read: ReadRecord, entry: Entry) -> Vector:
         """Return the context of what was read, and of current versions with the same content."""
         known = self._known(read)
         context = known.context

@@ -11,7 +11,7 @@ from typing import Final
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.dav_reads import PendingReads, Read, ReadBatch, save_batch
+from aeorsync.storage.records.dav_reads import PendingReads, ReadRecord, ReadBatch, save_batch
 from aeorsync.storage.repository import Repository
 
 _INTERVAL_S: Final = 1.0
@@ -29,7 +29,7 @@ class DavReads:
         # The last batch stays pending until the next one: a request may have an older view.
         self._committed: ReadBatch = {}
 
-    def add(self, owner: bytes, read: Read) -> None:
+    def add(self, owner: bytes, read: ReadRecord) -> None:
         """Record a read. This process uses it from now on, others after the next commit."""
         self.pending.add(owner, read)
         self._has_pending.set()

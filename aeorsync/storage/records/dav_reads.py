@@ -69,7 +69,7 @@ class DisplacedVersions(msgspec.Struct, frozen=True, array_like=True, gc=False):
     moved_to: bytes  # digest of their new path; empty if they were deleted
 
 
-class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class ReadRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The record of one program's last access to one path."""
 
     file: bytes  # digest of the path
@@ -82,9 +82,9 @@ class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
     deletable: bytes = b""  # digest of unread contents that the client may delete nevertheless
 
 
-ReadBatch: TypeAlias = dict[tuple[bytes, bytes], tuple[Read, ...]]
+ReadBatch: TypeAlias = dict[tuple[bytes, bytes], tuple[ReadRecord, ...]]
 """Read records, indexed by table owner and path digest."""
-_decoder: Final = msgspec.msgpack.Decoder(list[Read])
+_decoder: Final = msgspec.msgpack.Decoder(list[ReadRecord])
 
 
 def digest(secret: bytes, data: bytes) -> bytes:
@@ -98,14 +98,14 @@ class ReadTable:
     def __init__(self, entries: EntryReader, owner: bytes) -> None:
         self._entries = entries
         self._owner = owner
-        self._slots: dict[int, list[Read]] = {}
+        self._slots: dict[int, list[ReadRecord]] = {}
         self._changed: set[int] = set()
 
-    def find(self, file: bytes) -> list[Read]:
+    def find(self, file: bytes) -> list[ReadRecord]:
         """Return the records of a path, one for each program."""
         return [one for one in self._slot(_slot_of(file)) if one.file == file]
 
-    def put(self, read: Read) -> None:
+    def put(self, read: ReadRecord) -> None:
         """Add a record, unless there is a later one for its path and program."""
         number = _slot_of(read.file)
         merged = _merge([*self._slot(number), read])
@@ -126,7 +126,7 @@ class ReadTable:
             draft.write(self._path(number), state)
         self._changed.clear()
 
-    def _slot(self, number: int) -> list[Read]:
+    def _slot(self, number: int) -> list[ReadRecord]:
         if number not in self._slots:
             entry = self._entries.entry(to_key(self._path(number)))
             versions = sorted(entry.versions, key=lambda one: one.rank) if entry else []
@@ -142,9 +142,9 @@ def _slot_of(file: bytes) -> int:
     return int.from_bytes(file) % SLOTS
 
 
-def _merge(reads: Iterable[Read]) -> list[Read]:
+def _merge(reads: Iterable[ReadRecord]) -> list[ReadRecord]:
     """Return the latest record for each path and program, in the order of their arrival."""
-    latest: dict[tuple[bytes, bytes], Read] = {}
+    latest: dict[tuple[bytes, bytes], ReadRecord] = {}
     for read in reads:
         name = read.file, read.program
         if name not in latest or latest[name].at_ms < read.at_ms:
@@ -153,7 +153,7 @@ def _merge(reads: Iterable[Read]) -> list[Read]:
     return list(latest.values())
 
 
-def parse_slot(text: str) -> list[Read]:
+def parse_slot(text: str) -> list[ReadRecord]:
     """Return the valid records of a slot, which is untrusted input from a peer."""
     try:
         reads = _decoder.decode(b64decode(text))
@@ -174,11 +174,11 @@ class PendingReads:
         self._reads: ReadBatch = {}
         self._lock = threading.Lock()
 
-    def find(self, owner: bytes, file: bytes) -> tuple[Read, ...]:
+    def find(self, owner: bytes, file: bytes) -> tuple[ReadRecord, ...]:
         """Return the pending records of a path."""
         return self._reads.get((owner, file), ())
 
-    def add(self, owner: bytes, read: Read) -> None:
+    def add(self, owner: bytes, read: ReadRecord) -> None:
         """Hold a record until it is committed."""
         with self._lock:
             merged = _merge([*self._reads.get((owner, read.file), ()), read])

@@ -17,7 +17,7 @@ from aeorsync.storage.records.dav_reads import (
     SLOTS,
     DisplacedVersions,
     PendingReads,
-    Read,
+    ReadRecord,
     ReadTable,
     Reread,
     SeenVersion,
@@ -35,19 +35,19 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
     repository.close()
 
 
-def read(number: int, at_ms: int = 1) -> Read:
+def read(number: int, at_ms: int = 1) -> ReadRecord:
     """A record in the first slot."""
-    return Read(
+    return ReadRecord(
         (number * SLOTS).to_bytes(8), b"prog", at_ms, SeenVersion(b"contents", ((1, at_ms),))
     )
 
 
-def store(repository: Repository, *reads: Read) -> None:
+def store(repository: Repository, *reads: ReadRecord) -> None:
     batch = {(OWNER, one.file): (one,) for one in reads}
     repository.commit(lambda draft: dav_reads.save_batch(batch, draft)).result()
 
 
-def stored(repository: Repository, *reads: Read) -> list[Read]:
+def stored(repository: Repository, *reads: ReadRecord) -> list[ReadRecord]:
     with repository.view() as view:
         return [found for one in reads for found in ReadTable(view, OWNER).find(one.file)]
 
@@ -71,7 +71,7 @@ def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repos
     dots = tuple((2**63 + number, 2**63) for number in range(MAX_OPEN_VERSIONS))
     seen = SeenVersion(b"contents", dots[:MAX_CONTEXT])
     extras = Reread(2**62, seen), 2**62, DisplacedVersions(2**62, dots, b"moved to"), b"contents"
-    largest = Read(bytes(8), b"prog", 2**62, seen, *extras)
+    largest = ReadRecord(bytes(8), b"prog", 2**62, seen, *extras)
     store(repository, replace(largest, file=read(1).file), largest)
     assert stored(repository, read(1), largest) == [largest]
     with repository.view() as view:

@@ -1273,7 +1273,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lambda data: dav_reads.parse_slot(b64encode(data).decode()),
         [
             msgspec.msgpack.encode(
-                [dav_reads.Read(b"f", b"p", 1, dav_reads.SeenVersion(b"c", ((1, 2),)))]
+                [dav_reads.ReadRecord(b"f", b"p", 1, dav_reads.SeenVersion(b"c", ((1, 2),)))]
             )
         ],
         ("storage.records.dav_reads:parse_slot",),
