@@ -103,11 +103,11 @@ class ReadTable:
 
     def find(self, file: bytes) -> list[ReadRecord]:
         """Return the records of a path, one for each program."""
-        return [one for one in self._slot(_slot_of(file)) if one.file == file]
+        return [one for one in self._slot(_slot_number(file)) if one.file == file]
 
     def put(self, read: ReadRecord) -> None:
         """Add a record, unless there is a later one for its path and program."""
-        number = _slot_of(read.file)
+        number = _slot_number(read.file)
         merged = _merge([*self._slot(number), read])
         if merged != self._slots[number]:
             self._slots[number] = merged
@@ -138,7 +138,7 @@ class ReadTable:
         return TreePath(f"{DAV_READS}/{self._owner.hex()}/{number:03x}")
 
 
-def _slot_of(file: bytes) -> int:
+def _slot_number(file: bytes) -> int:
     return int.from_bytes(file) % SLOTS
 
 
