@@ -13,7 +13,7 @@ from aeorsync.core.versions import Version
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.records.accounts import KEYS, USERS, Accounts
-from aeorsync.storage.records.exposed_keys import ExposedKeys
+from aeorsync.storage.records.exposed_keys import ExposedKeyScanner
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.views import (
@@ -43,7 +43,7 @@ class FileServices:
         # Views of the trees that peers compare with theirs.
         self.comparison_views = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
-        self.exposed_keys = ExposedKeys(repository, accounts, key)
+        self.exposed_keys = ExposedKeyScanner(repository, accounts, key)
         self.chunk_access = ChunkAccess(repository, wall)
         self.dav_reads = DavReads(repository)
         self.sorted_folders = SortedFolders()

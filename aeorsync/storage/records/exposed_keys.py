@@ -62,7 +62,7 @@ class _Position(msgspec.Struct, array_like=True):
 _SEEN: Final = Note("exposed keys", "position", msgpack_encoding(_Position))
 
 
-class ExposedKeys:
+class ExposedKeyScanner:
     """Scans a node's stored files for cluster keys that were uploaded by mistake.
 
     Blocking. Only one thread at a time may use it.
