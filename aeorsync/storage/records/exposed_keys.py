@@ -51,7 +51,7 @@ class ExposedKey(msgspec.Struct, frozen=True):
     is_deleted: bool
 
 
-class _Position(msgspec.Struct, array_like=True):
+class _ScanPosition(msgspec.Struct, array_like=True):
     """The scan position, and the paths that have contained a key."""
 
     epoch: int
@@ -59,7 +59,7 @@ class _Position(msgspec.Struct, array_like=True):
     keys: set[bytes]
 
 
-_SEEN: Final = Note("exposed keys", "position", msgpack_encoding(_Position))
+_SEEN: Final = Note("exposed keys", "position", msgpack_encoding(_ScanPosition))
 
 
 class ExposedKeyScanner:
@@ -73,7 +73,7 @@ class ExposedKeyScanner:
         self._accounts = accounts
         self._cluster = key.fingerprint
         self._reader = FileReader(NonQuarantiningSource(repository.store))
-        self._position: _Position | None = None
+        self._position: _ScanPosition | None = None
         self._walked: bytes | None = None
         self._saved_seq: int | None = None
         self.found: tuple[ExposedKey, ...] = ()
@@ -94,7 +94,7 @@ class ExposedKeyScanner:
                 self._save_position(position)
         return more
 
-    def _load_position(self) -> _Position:
+    def _load_position(self) -> _ScanPosition:
         """Return the position that an earlier run saved."""
         position = _SEEN.read(self._repository)
         if position is None:
@@ -102,11 +102,11 @@ class ExposedKeyScanner:
         self._saved_seq = position.seq
         return position
 
-    def _start_scan(self) -> _Position:
+    def _start_scan(self) -> _ScanPosition:
         self._walked = b""
-        return _Position(self._repository.epoch, self._repository.head.seq, set())
+        return _ScanPosition(self._repository.epoch, self._repository.head.seq, set())
 
-    def _scan_next_paths(self, view: View, position: _Position, after: bytes) -> bool:
+    def _scan_next_paths(self, view: View, position: _ScanPosition, after: bytes) -> bool:
         """Scan the next paths of the tree, and the deleted paths after the last batch."""
         # Use a separate cache, because a full scan would evict other readers' data from the shared
         # one.
@@ -120,7 +120,7 @@ class ExposedKeyScanner:
         self._walked = None
         return True
 
-    def _scan_next_changes(self, view: View, position: _Position) -> bool:
+    def _scan_next_changes(self, view: View, position: _ScanPosition) -> bool:
         """Scan the next changes in the feed."""
         number = min(STEP, view.head.seq - position.seq)
         if number <= 0:
@@ -130,7 +130,7 @@ class ExposedKeyScanner:
         position.epoch, position.seq = self._repository.epoch, changes[-1].seq
         return position.seq < view.head.seq
 
-    def _find_exposed(self, view: View, position: _Position) -> Iterator[ExposedKey]:
+    def _find_exposed(self, view: View, position: _ScanPosition) -> Iterator[ExposedKey]:
         """Yield the keys that still exist, and stop tracking the other paths."""
         for key in sorted(position.keys):
             path, entry = paths.from_key(key), view.entry(key)
@@ -160,7 +160,7 @@ class ExposedKeyScanner:
         records = (self._accounts.find(key.decode()) for key in _ROOT_KEY.findall(text))
         return any(record is not None and not record.is_revoked for record in records)
 
-    def _save_position(self, position: _Position) -> None:
+    def _save_position(self, position: _ScanPosition) -> None:
         """Save the scan position if a restart would otherwise repeat a lot of work."""
         if self._saved_seq is None or position.seq - self._saved_seq >= STEP:
             _SEEN.write(self._repository, position)
