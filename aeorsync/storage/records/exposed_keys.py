@@ -59,7 +59,7 @@ class _ScanPosition(msgspec.Struct, array_like=True):
     keys: set[bytes]
 
 
-_SEEN: Final = Note("exposed keys", "position", msgpack_encoding(_ScanPosition))
+_SCAN_POSITION: Final = Note("exposed keys", "position", msgpack_encoding(_ScanPosition))
 
 
 class ExposedKeyScanner:
@@ -96,7 +96,7 @@ class ExposedKeyScanner:
 
     def _load_position(self) -> _ScanPosition:
         """Return the position that an earlier run saved."""
-        position = _SEEN.read(self._repository)
+        position = _SCAN_POSITION.read(self._repository)
         if position is None:
             return self._start_scan()
         self._saved_seq = position.seq
@@ -163,7 +163,7 @@ class ExposedKeyScanner:
     def _save_position(self, position: _ScanPosition) -> None:
         """Save the scan position if a restart would otherwise repeat a lot of work."""
         if self._saved_seq is None or position.seq - self._saved_seq >= STEP:
-            _SEEN.write(self._repository, position)
+            _SCAN_POSITION.write(self._repository, position)
             self._saved_seq = position.seq
 
 
