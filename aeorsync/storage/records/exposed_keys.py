@@ -112,11 +112,11 @@ class ExposedKeyScanner:
         # one.
         view = View(view.head, NodeCache(self._repository.store, _CACHED_BYTES), lambda _: None)
         items = [key for key, _ in islice(view.walk(after=after), STEP)]
-        position.keys.update(filter(_is_named, items))
+        position.keys.update(filter(_has_key_file_name, items))
         if len(items) == STEP:
             self._walked = items[-1]
             return True
-        position.keys.update(filter(_is_named, (key for key, _ in view.tombstones())))
+        position.keys.update(filter(_has_key_file_name, (key for key, _ in view.tombstones())))
         self._walked = None
         return True
 
@@ -126,7 +126,7 @@ class ExposedKeyScanner:
         if number <= 0:
             return False
         changes = self._repository.changes(position.seq, number)
-        position.keys.update(filter(_is_named, (change.key for change in changes)))
+        position.keys.update(filter(_has_key_file_name, (change.key for change in changes)))
         position.epoch, position.seq = self._repository.epoch, changes[-1].seq
         return position.seq < view.head.seq
 
@@ -167,7 +167,7 @@ class ExposedKeyScanner:
             self._saved_seq = position.seq
 
 
-def _is_named(key: bytes) -> bool:
+def _has_key_file_name(key: bytes) -> bool:
     return key.endswith(_NAMES) and key.rpartition(b"\0")[2] in _NAMES
 
 
