@@ -136,7 +136,7 @@ class ExposedKeyScanner:
             path, entry = paths.from_key(key), view.entry(key)
             contents = [] if entry is None else [one.content for one in entry.versions]
             small = [one for one in contents if 0 < one.size <= _MAX_BYTES]
-            texts = [text for text in map(self._read_small_file, small) if _is_key(path, text)]
+            texts = [text for text in map(self._read_small_file, small) if _contains_key(path, text)]
             if not (texts or small):
                 position.keys.discard(key)
             elif texts:
@@ -171,7 +171,7 @@ def _has_key_file_name(key: bytes) -> bool:
     return key.endswith(_NAMES) and key.rpartition(b"\0")[2] in _NAMES
 
 
-def _is_key(path: TreePath, text: bytes) -> bool:
+def _contains_key(path: TreePath, text: bytes) -> bool:
     return internal_files.classify_file(paths.name(path), lambda _: text) is not None
 
 
