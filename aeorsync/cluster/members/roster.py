@@ -29,7 +29,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.records.followed import FollowedRecords
+from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
 from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeMetadataStore
 from aeorsync.storage.records.revocations import REVOCATIONS, REVOKED_UNTIL, Revocations
@@ -73,7 +73,7 @@ class Roster:
         self.disconnected_nodes = DisconnectedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
-        self._gone = FollowedRecords(repository, MEMBERS, self._records.removed_or_former_ids, frozenset[int]())
+        self._gone = RecordCache(repository, MEMBERS, self._records.removed_or_former_ids, frozenset[int]())
         self._known: dict[int, Membership] = {}
         # The writer thread increments this before the caller that changed a record resumes.
         self._generation = 1

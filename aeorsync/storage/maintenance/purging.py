@@ -28,7 +28,7 @@ from aeorsync.storage.changes.purge import (
     related_entries_in_view,
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.records.followed import FollowedRecords
+from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, report_purge_status
 from aeorsync.storage.repository import Repository
@@ -86,7 +86,7 @@ class PurgeWorker:
         self._clear_search_index = clear_search_index
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
-        self._open = FollowedRecords(
+        self._open = RecordCache(
             repository, PURGES, self._read_unfinished_purges, nothing, also=(MEMBERS,)
         )
         # Pairs of a purge and the trees of a snapshot or fork that contain none of its data.

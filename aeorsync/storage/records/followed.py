@@ -17,7 +17,7 @@ T = TypeVar("T")
 _MAX_RECORD: Final = 1 << 16
 
 
-class FollowedRecords(Generic[T]):
+class RecordCache(Generic[T]):
     """A cached value derived from the records in a folder. Blocking and thread-safe."""
 
     def __init__(

@@ -25,7 +25,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import FollowedRecords, read_record
+from aeorsync.storage.records.followed import RecordCache, read_record
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.tree.views import Child
 
@@ -110,7 +110,7 @@ class NodeMetadataStore:
         """
         self._repository = repository
         self._node_id = repository.head.node
-        self._stored = FollowedRecords(
+        self._stored = RecordCache(
             repository, NODES, self._read_all, _StoredFacts({}, frozenset()), also=(MEMBERS,)
         )
         self._known: _CachedFacts | None = None

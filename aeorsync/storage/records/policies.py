@@ -39,7 +39,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import (
-    FollowedRecords,
+    RecordCache,
     delete_record,
     put_record,
     read_record,
@@ -75,7 +75,7 @@ class Policies:
         self._last: dict[str, Policy] = {}
         # Names of the records that were unreadable at the last read.
         self.unreadable: tuple[str, ...] = ()
-        self._table = FollowedRecords(
+        self._table = RecordCache(
             repository, POLICIES, self._read_all, PolicyTable(), private_folders=True
         )
 

@@ -25,7 +25,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.followed import FollowedRecords
+from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
@@ -83,8 +83,8 @@ class PublicLinks:
         self._uses = RecordStore(keys.repository, _USES)
 
     @cached_property
-    def _known(self) -> FollowedRecords[Mapping[str, KeyRecord]]:
-        return FollowedRecords(self._repository, self._keys.schema.path, self._read, {})
+    def _known(self) -> RecordCache[Mapping[str, KeyRecord]]:
+        return RecordCache(self._repository, self._keys.schema.path, self._read, {})
 
     def _read(self) -> Mapping[str, KeyRecord]:
         records = (record for _, record in self._keys.all())

@@ -22,7 +22,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import FollowedRecords
+from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.store.notes import DECIMAL, Note
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")
@@ -39,7 +39,7 @@ class Revocations:
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
         self._shown: dict[int, int] = {}
-        self._known = FollowedRecords[Mapping[int, int]](repository, REVOCATIONS, self._read, {})
+        self._known = RecordCache[Mapping[int, int]](repository, REVOCATIONS, self._read, {})
 
     def all(self) -> Mapping[int, int]:
         """Return when each certificate was revoked, by serial; ms since the Unix epoch."""

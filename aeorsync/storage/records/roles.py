@@ -23,7 +23,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import (
-    FollowedRecords,
+    RecordCache,
     put_record,
     read_record,
 )
@@ -72,7 +72,7 @@ class Roles:
         self._repository = repository
         self._node_id = repository.head.node
         self._given = NO_ROLE_SETTINGS
-        self._all = FollowedRecords[Mapping[int, Role]](repository, ROLES, self._read_all, {})
+        self._all = RecordCache[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
     def apply_settings(self, said: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
