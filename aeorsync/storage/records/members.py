@@ -115,7 +115,7 @@ class Members:
         def operation(draft: Draft) -> None:
             for node, state in states.items():
                 entry = draft.entry(to_key(_path(node)))
-                if entry is not None and _has_only(entry, _Record(node, left=not left)):
+                if entry is not None and _all_versions_match(entry, _Record(node, left=not left)):
                     put_file(draft, _path(node), state)
 
         if states:
@@ -231,11 +231,11 @@ def _find_departed_members(children: list[Child]) -> frozenset[int]:
         if child.entry is not None and _NAME.match(name(child.path))
     }
     return frozenset(
-        node for node, entry in entries.items() if _has_only(entry, _Record(node, left=True))
+        node for node, entry in entries.items() if _all_versions_match(entry, _Record(node, left=True))
     )
 
 
-def _has_only(entry: Entry, record: _Record) -> bool:
+def _all_versions_match(entry: Entry, record: _Record) -> bool:
     return all(version.content.hash == _hash(record) for version in entry.versions)
 
 
