@@ -76,7 +76,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.members import Membership
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from aeorsync.storage.records.roles import NO_ROLE_SETTINGS, RoleSettings
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
@@ -99,7 +99,7 @@ class Member:
         versionless: VersionlessPeers,
         own_url: str | None = None,
         advertised_url: str | None = None,
-        facts: NodeFacts | None = None,
+        facts: NodeMetadata | None = None,
         grave_retention_s: float | None = None,
         commits: Bus[Committed] | None = None,
         dial: Dial = dial,

@@ -15,7 +15,7 @@ from aeorsync.config.settings import SETTINGS, Settings
 from aeorsync.config.values import is_loopback
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 
 _DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_TIMEOUT_S: Final = 2.0
@@ -117,14 +117,14 @@ def known_external_url(settings: Settings, port: int) -> str | None:
     return None if is_guess else url
 
 
-def own_metadata(settings: Settings, port: int) -> NodeFacts:
+def own_metadata(settings: Settings, port: int) -> NodeMetadata:
     """Return the metadata that this node publishes to the other nodes.
 
     The default name is the host name. Nodes on one host would share that name, so a node on a
     non-default port includes the port in its name.
     """
     host, url = socket.gethostname(), known_external_url(settings, port)
-    return NodeFacts(
+    return NodeMetadata(
         name=settings.name or (host if port == _DEFAULT_PORT else f"{host}:{port}"),
         addresses=() if url is None else (url,),
         version=__version__,

@@ -29,7 +29,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.support.clock import FakeClock
@@ -97,7 +97,7 @@ class Network:
     peers: dict[str, FakePeer]
     dialed: list[str] = field(default_factory=list)
 
-    def unstarted(self, wall: WallClock | None = None, facts: NodeFacts | None = None) -> Member:
+    def unstarted(self, wall: WallClock | None = None, facts: NodeMetadata | None = None) -> Member:
         """Return the local node without starting it."""
         return Member(
             self.ours,

@@ -11,7 +11,7 @@ from aeorsync.cluster.links import registry, session
 from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
@@ -55,7 +55,7 @@ async def test_node_with_a_damaged_tree_starts_because_its_peers_can_repair_it(
 
     monkeypatch.setattr(Draft, "live", damaged)
     monkeypatch.setattr(View, "children", damaged)
-    async with network.member(facts=NodeFacts("me")) as member:
+    async with network.member(facts=NodeMetadata("me")) as member:
         await member.links.add(B, {}, 2)
         await until(lambda: state(member).state != "disconnected")
 

@@ -28,7 +28,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.members import Members, Membership
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 
@@ -175,7 +175,7 @@ class _MemberReports(NamedTuple):
     """The acknowledgments, metadata, roles and progress of all members, by node id."""
 
     acks: Mapping[int, Ack]
-    facts: Mapping[int, NodeFacts]
+    facts: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
     roles: Mapping[int, Role]
     progress: Mapping[int, PeerLag | None]

@@ -34,7 +34,7 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 
 RECONCILE_PAUSE_S: Final = 1.0
 """Pause between checks of the links; membership changes are handled immediately."""
@@ -162,7 +162,7 @@ class Mesh:
         )
         return await self._connect_due_members(wanted, callers, len(members))
 
-    async def _publish_topology(self, own: NodeFacts, members: Iterable[int]) -> None:
+    async def _publish_topology(self, own: NodeMetadata, members: Iterable[int]) -> None:
         """Publish this node's manually added links, and whether its first sync is done."""
         # Removing a link does not lift its limit: the other end may still name the link as plain.
         linked, limited = set(own.linked), set(own.limited)

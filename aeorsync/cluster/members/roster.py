@@ -31,7 +31,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
-from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import NODES, NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.revocations import REVOCATIONS, REVOKED_UNTIL, Revocations
 from aeorsync.storage.records.roles import ROLES
 from aeorsync.storage.repository import Repository
@@ -66,7 +66,7 @@ _log = get_logger(__name__)
 class Roster:
     """The members of the cluster. Belongs to one event loop."""
 
-    def __init__(self, repository: Repository, own: NodeFacts | None = None) -> None:
+    def __init__(self, repository: Repository, own: NodeMetadata | None = None) -> None:
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeMetadataStore(repository, own)

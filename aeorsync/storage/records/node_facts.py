@@ -35,7 +35,7 @@ MAX_ADDRESSES: Final = 6
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
 
 
-class NodeFacts(msgspec.Struct, frozen=True, omit_defaults=True):
+class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     """The metadata that a node publishes about itself."""
 
     name: str
@@ -60,7 +60,7 @@ class _Record(msgspec.Struct, frozen=True):
     limited: tuple[int, ...] = ()
 
 
-def parse_facts(data: bytes) -> NodeFacts:
+def parse_facts(data: bytes) -> NodeMetadata:
     """Parse the metadata in a record, dropping invalid addresses.
 
     Raises `BadRequestError` if the record is unreadable or contains text that cannot be displayed.
@@ -72,7 +72,7 @@ def parse_facts(data: bytes) -> NodeFacts:
     if not record.name or not all(map(is_label, (record.name, record.version, record.zone or ""))):
         raise BadRequestError("a node's metadata contains text that cannot be displayed")
     is_known = record.topology in {*Topology}
-    return NodeFacts(
+    return NodeMetadata(
         name=record.name,
         addresses=_addresses(record.addresses),
         version=record.version,
@@ -86,7 +86,7 @@ def parse_facts(data: bytes) -> NodeFacts:
 class _StoredFacts(NamedTuple):
     """The stored metadata by node id, and the members that were not removed."""
 
-    facts: Mapping[int, NodeFacts]
+    facts: Mapping[int, NodeMetadata]
     members: frozenset[int]
 
 
@@ -94,15 +94,15 @@ class _CachedFacts(NamedTuple):
     """The cached results of `NodeMetadataStore`, with the inputs they were computed from."""
 
     told: _StoredFacts
-    own: NodeFacts | None
-    facts: Mapping[int, NodeFacts]
+    own: NodeMetadata | None
+    facts: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
 
 
 class NodeMetadataStore:
     """The metadata of all nodes that were ever known. Blocking and thread-safe."""
 
-    def __init__(self, repository: PlainRepository, own: NodeFacts | None = None) -> None:
+    def __init__(self, repository: PlainRepository, own: NodeMetadata | None = None) -> None:
         """Read the node metadata from a repository, and subscribe to its changes.
 
         ``own`` is the metadata from this node's settings. The remaining fields come from its
@@ -151,7 +151,7 @@ class NodeMetadataStore:
             used = [one for one in own.addresses if one in self._reached]
             self.update_own(addresses=_addresses((*used, address, *stale)))
 
-    def all(self) -> Mapping[int, NodeFacts]:
+    def all(self) -> Mapping[int, NodeMetadata]:
         """Return the metadata by node id."""
         return self._current().facts
 
@@ -192,7 +192,7 @@ class NodeMetadataStore:
         member_ids = frozenset(one.node_id for one in members if not one.is_removed)
         return _StoredFacts({node_id: record for _, node_id, record in found}, member_ids)
 
-    def _read(self, child: Child) -> tuple[int, int, NodeFacts] | None:
+    def _read(self, child: Child) -> tuple[int, int, NodeMetadata] | None:
         """Return a record's creation time, node id and metadata, or None if it is invalid."""
         file = _FILE.match(name(child.path))
         if not file or child.version is None:
@@ -201,7 +201,7 @@ class NodeMetadataStore:
         return None if metadata is None else (child.version.created, int(file[1]), metadata)
 
 
-def _names(metadata: Mapping[int, NodeFacts], member_ids: AbstractSet[int]) -> Mapping[int, str]:
+def _names(metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet[int]) -> Mapping[int, str]:
     """Return the names of all nodes, with unique names for the members in ``member_ids``."""
     # A former member keeps its name, but other nodes may use that name too.
     gone = {one: record.name for one, record in metadata.items() if one not in member_ids}

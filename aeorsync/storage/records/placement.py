@@ -18,7 +18,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
 from aeorsync.storage.store.base import MISSING
@@ -234,7 +234,7 @@ class _PlacementCache:
 
     def __init__(
         self,
-        metadata: Mapping[int, NodeFacts],
+        metadata: Mapping[int, NodeMetadata],
         failed: frozenset[int],
         roles: Mapping[int, Role],
         sites: list[ContentNode],
@@ -246,7 +246,7 @@ class _PlacementCache:
         self._maps: dict[Rule, PlacementMap] = {}
 
     def matches_inputs(
-        self, metadata: Mapping[int, NodeFacts], failed: frozenset[int], roles: Mapping[int, Role]
+        self, metadata: Mapping[int, NodeMetadata], failed: frozenset[int], roles: Mapping[int, Role]
     ) -> bool:
         """Return whether the maps were computed from these inputs."""
         return self._facts is metadata and self._failed is failed and self._roles is roles

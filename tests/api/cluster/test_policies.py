@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from tests.api.conftest import Browser, Start
 
 GONE = 6
@@ -19,7 +19,7 @@ def call(start: Start) -> Browser:
         present=AsyncMock(return_value=frozenset({7, 8})),
         removed=AsyncMock(return_value={GONE}),
         facts=SimpleNamespace(
-            all=lambda: {7: NodeFacts("desk"), 8: NodeFacts("nas", zone="attic")}
+            all=lambda: {7: NodeMetadata("desk"), 8: NodeMetadata("nas", zone="attic")}
         ),
     )
     known = {7: "desk", 8: "nas", GONE: "nas"}

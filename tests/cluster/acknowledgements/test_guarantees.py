@@ -17,7 +17,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import Standing, Taken
 from tests.support.clock import FakeClock
@@ -172,7 +172,7 @@ async def test_retried_write_waits_for_the_nodes_that_store_its_content(
 ) -> None:
     for node in (2, 3):
         other = memory_repository(node)
-        NodeMetadataStore(other, NodeFacts(f"{node}", topology=Topology.MESH)).tell()
+        NodeMetadataStore(other, NodeMetadata(f"{node}", topology=Topology.MESH)).tell()
         pull(ours, other)
     await cluster.begin(3, 2, 3)
     ours.policies.change(parse("/d"), {"copies": 1}).result(30)

@@ -18,7 +18,7 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NODES, NodeFacts
+from aeorsync.storage.records.node_facts import NODES, NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import B, C, Network
@@ -27,7 +27,7 @@ from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository, put
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
-ME = NodeFacts("me", topology=Topology.JOINING)
+ME = NodeMetadata("me", topology=Topology.JOINING)
 
 
 @pytest.fixture(autouse=True)
@@ -40,7 +40,7 @@ def _node_2_is_linked_to_node_3(ours: Repository, monkeypatch: pytest.MonkeyPatc
 
 def say(repository: Repository, node: int, **facts: object) -> None:
     """Write another node's facts as if they had been replicated."""
-    told = replace(NodeFacts(str(node), topology=Topology.MESH), **facts)
+    told = replace(NodeMetadata(str(node), topology=Topology.MESH), **facts)
     state = FileState(repository.store_bytes(msgspec.json.encode(told)), "application/json")
     repository.commit(lambda draft: put_file(draft, join(NODES, f"{node}.json"), state)).result(9)
 
@@ -159,7 +159,7 @@ async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
         if between == "a removed link":
             DisconnectedNodes(ours).add(2, RemovalSide.HERE)
         Members(ours).remove(3)
-        async with network.member(facts=NodeFacts("me")) as member:
+        async with network.member(facts=NodeMetadata("me")) as member:
             await until(lambda: member.links.by_node_id(3) is None)
             assert [one.node_id for one in member.peers()] == ([2] if between == "nothing" else [])
 

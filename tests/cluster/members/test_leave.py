@@ -13,7 +13,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.records.members import JOINING, Members
-from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.clock import FakeClock
@@ -74,7 +74,7 @@ def repository() -> Iterator[Repository]:
     nodes = [memory_repository(node) for node in (7, 8)]
     for one in nodes:
         Members(one).write((7, 8))
-        NodeMetadataStore(one, NodeFacts("x", topology=Topology.MESH)).tell()
+        NodeMetadataStore(one, NodeMetadata("x", topology=Topology.MESH)).tell()
     exchange(*nodes)
     yield nodes[0]
     for one in nodes:

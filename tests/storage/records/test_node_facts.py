@@ -8,13 +8,13 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import CorruptError
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import held, put_record
 from tests.storage.stores import lose
 
-NAS = NodeFacts("nas", ("http://nas:1",), "1.0", "attic", Topology.MESH)
+NAS = NodeMetadata("nas", ("http://nas:1",), "1.0", "attic", Topology.MESH)
 
 
 def write(node: Repository, file: str, data: bytes) -> None:
@@ -31,13 +31,13 @@ def test_node_facts_are_written_only_when_they_change(node: Repository) -> None:
     seq = node.head.seq
     NodeMetadataStore(node, NAS).tell()
     assert node.head.seq == seq
-    NodeMetadataStore(node, NodeFacts("attic")).tell()
+    NodeMetadataStore(node, NodeMetadata("attic")).tell()
     assert NodeMetadataStore(node).names() == {7: "attic"}
 
 
 def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Repository) -> None:
     NodeMetadataStore(node, NAS).tell()
-    book = NodeMetadataStore(node, NodeFacts("nas", ("http://nas:2",)))
+    book = NodeMetadataStore(node, NodeMetadata("nas", ("http://nas:2",)))
     assert book.own is not None
     assert book.own.addresses == ("http://nas:2", "http://nas:1")
 
@@ -59,7 +59,7 @@ def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Reposit
 def test_invalid_facts_record_is_ignored(node: Repository, file: str, data: bytes) -> None:
     write(node, "6.json", b'{"name": "b", "later": 1}')
     write(node, file, data)
-    assert NodeMetadataStore(node).all() == {6: NodeFacts("b")}
+    assert NodeMetadataStore(node).all() == {6: NodeMetadata("b")}
 
 
 def test_unknown_and_excess_values_in_a_record_are_ignored(node: Repository) -> None:

@@ -26,7 +26,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.node_facts import NodeFacts
+from aeorsync.storage.records.node_facts import NodeMetadata
 from aeorsync.storage.tree.views import PinnedViews
 from tests.support.versionless import versionless_peers
 from tests.tools.simulation.net import HERE, Network, Place, Way
@@ -53,7 +53,7 @@ class Live:
         self, node: Node, network: Network, sync_interval_s: float, *, is_meshed: bool = False
     ) -> None:
         self.node = node
-        facts = NodeFacts(f"node {node.id}", (address(node.id),), topology=Topology.JOINING)
+        facts = NodeMetadata(f"node {node.id}", (address(node.id),), topology=Topology.JOINING)
         self._facts = facts if is_meshed else None
         self.place: Place = (node.id, node.life)
         self.member: Member | None = None

@@ -51,7 +51,7 @@ from aeorsync.storage.content.files import (
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
+from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.snapshots.snapshots import kept_trees
 from aeorsync.storage.store.base import StoredChunk
@@ -109,7 +109,7 @@ class PlacedNode(Node):
 
     def begin(self) -> None:
         """Say where it stands, as a new node does."""
-        facts = NodeFacts(f"{self.id}", zone=ZONES[self.id % 2], topology=Topology.MESH)
+        facts = NodeMetadata(f"{self.id}", zone=ZONES[self.id % 2], topology=Topology.MESH)
         NodeMetadataStore(self.repository, facts).tell()
 
     def links(self) -> dict[int, PeerConnection]:
