@@ -83,7 +83,7 @@ def parse_facts(data: bytes) -> NodeMetadata:
     )
 
 
-class _StoredFacts(NamedTuple):
+class _StoredMetadata(NamedTuple):
     """The stored metadata by node id, and the members that were not removed."""
 
     facts: Mapping[int, NodeMetadata]
@@ -93,7 +93,7 @@ class _StoredFacts(NamedTuple):
 class _CachedFacts(NamedTuple):
     """The cached results of `NodeMetadataStore`, with the inputs they were computed from."""
 
-    told: _StoredFacts
+    told: _StoredMetadata
     own: NodeMetadata | None
     facts: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
@@ -111,7 +111,7 @@ class NodeMetadataStore:
         self._repository = repository
         self._node_id = repository.head.node
         self._stored = RecordCache(
-            repository, NODES, self._read_all, _StoredFacts({}, frozenset()), also=(MEMBERS,)
+            repository, NODES, self._read_all, _StoredMetadata({}, frozenset()), also=(MEMBERS,)
         )
         self._known: _CachedFacts | None = None
         self._reached: set[str] = set()
@@ -183,14 +183,14 @@ class NodeMetadataStore:
             self._known = known = _CachedFacts(stored, own, metadata, names)
         return known
 
-    def _read_all(self) -> _StoredFacts:
+    def _read_all(self) -> _StoredMetadata:
         with self._repository.view() as view:
             read = map(self._read, view.children(NODES, system=True))
             # Oldest records first, so that those nodes keep their names unchanged.
             found = sorted(filter(None, read), key=itemgetter(0, 1))
         members = Members(self._repository).all().values()
         member_ids = frozenset(one.node_id for one in members if not one.is_removed)
-        return _StoredFacts({node_id: record for _, node_id, record in found}, member_ids)
+        return _StoredMetadata({node_id: record for _, node_id, record in found}, member_ids)
 
     def _read(self, child: Child) -> tuple[int, int, NodeMetadata] | None:
         """Return a record's creation time, node id and metadata, or None if it is invalid."""
