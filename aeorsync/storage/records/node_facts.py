@@ -90,7 +90,7 @@ class _StoredMetadata(NamedTuple):
     members: frozenset[int]
 
 
-class _CachedFacts(NamedTuple):
+class _CachedMetadata(NamedTuple):
     """The cached results of `NodeMetadataStore`, with the inputs they were computed from."""
 
     told: _StoredMetadata
@@ -113,7 +113,7 @@ class NodeMetadataStore:
         self._stored = RecordCache(
             repository, NODES, self._read_all, _StoredMetadata({}, frozenset()), also=(MEMBERS,)
         )
-        self._known: _CachedFacts | None = None
+        self._known: _CachedMetadata | None = None
         self._reached: set[str] = set()
         self.own = own  # this node's metadata; None if it publishes none
         self.is_published = own is None  # whether `own` has been published
@@ -174,13 +174,13 @@ class NodeMetadataStore:
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
             self.is_published = metadata is self.own
 
-    def _current(self) -> _CachedFacts:
+    def _current(self) -> _CachedMetadata:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.now(), self.own, self._known
         if known is None or known.told is not stored or known.own is not own:
             metadata = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
             names = _names(metadata, stored.members | {self._node_id})
-            self._known = known = _CachedFacts(stored, own, metadata, names)
+            self._known = known = _CachedMetadata(stored, own, metadata, names)
         return known
 
     def _read_all(self) -> _StoredMetadata:
