@@ -179,7 +179,7 @@ class NodeMetadataStore:
         stored, own, known = self._stored.now(), self.own, self._known
         if known is None or known.told is not stored or known.own is not own:
             metadata = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
-            names = _names(metadata, stored.members | {self._node_id})
+            names = _display_names(metadata, stored.members | {self._node_id})
             self._known = known = _CachedMetadata(stored, own, metadata, names)
         return known
 
@@ -201,7 +201,7 @@ class NodeMetadataStore:
         return None if metadata is None else (child.version.created, int(file[1]), metadata)
 
 
-def _names(metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet[int]) -> Mapping[int, str]:
+def _display_names(metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet[int]) -> Mapping[int, str]:
     """Return the names of all nodes, with unique names for the members in ``member_ids``."""
     # A former member keeps its name, but other nodes may use that name too.
     gone = {one: record.name for one, record in metadata.items() if one not in member_ids}
