@@ -74,7 +74,7 @@ def parse_facts(data: bytes) -> NodeMetadata:
     is_known = record.topology in {*Topology}
     return NodeMetadata(
         name=record.name,
-        addresses=_addresses(record.addresses),
+        addresses=_valid_addresses(record.addresses),
         version=record.version,
         zone=record.zone or None,
         topology=Topology(record.topology) if is_known else Topology.EXPLICIT,
@@ -122,7 +122,7 @@ class NodeMetadataStore:
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
             self.own = msgspec.structs.replace(
                 own,
-                addresses=_addresses((*own.addresses, *before.addresses)),
+                addresses=_valid_addresses((*own.addresses, *before.addresses)),
                 topology=before.topology if has_joined else own.topology,
                 linked=before.linked,
                 limited=before.limited,
@@ -141,7 +141,7 @@ class NodeMetadataStore:
         If there are too many addresses, those not used since this process started are dropped
         first.
         """
-        own, address = self.own, next(iter(_addresses([address])), "")
+        own, address = self.own, next(iter(_valid_addresses([address])), "")
         is_new = address and address not in self._reached and len(self._reached) < MAX_ADDRESSES
         if own is None or not is_new:
             return
@@ -149,7 +149,7 @@ class NodeMetadataStore:
         if address not in own.addresses:
             stale = [one for one in own.addresses if one not in self._reached]
             used = [one for one in own.addresses if one in self._reached]
-            self.update_own(addresses=_addresses((*used, address, *stale)))
+            self.update_own(addresses=_valid_addresses((*used, address, *stale)))
 
     def all(self) -> Mapping[int, NodeMetadata]:
         """Return the metadata by node id."""
@@ -208,7 +208,7 @@ def _display_names(metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet
     return gone | unique_names((one, record.name) for one, record in metadata.items() if one in member_ids)
 
 
-def _addresses(texts: Iterable[str]) -> tuple[str, ...]:
+def _valid_addresses(texts: Iterable[str]) -> tuple[str, ...]:
     """Return the first `MAX_ADDRESSES` distinct valid addresses."""
     found: dict[str, None] = {}
     for text in texts:
