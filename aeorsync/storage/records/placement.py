@@ -26,7 +26,7 @@ from aeorsync.storage.store.notes import RAW, TEXT, Note
 from aeorsync.storage.tree.snapshot_records import key_of_path
 from aeorsync.storage.tree.views import is_system_key
 
-_OWED: Final = Note("placement", "owed", RAW)
+_MISSING_CONTENT: Final = Note("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
 _WHOLE: Final = Note("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
@@ -58,7 +58,7 @@ class Placement:
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
-        self._missing_token = _OWED.read(repository)
+        self._missing_token = _MISSING_CONTENT.read(repository)
         self.has_lost_packs = MISSING.read(repository) is not None  # see `ContentPlacement`
         if self.has_lost_packs:
             self.mark_content_missing()
@@ -116,13 +116,13 @@ class Placement:
     def missing_content_token(self) -> bytes | None:
         """A token for the last call of `mark_content_missing`; None if no content is missing."""
         if self._repository.store.is_shared:  # other processes also call `mark_content_missing`
-            self._missing_token = _OWED.read(self._repository)
+            self._missing_token = _MISSING_CONTENT.read(self._repository)
         return self._missing_token
 
     def mark_content_missing(self) -> None:
         """See `ContentPlacement`."""
         token = b"%d" % randomness.bits(64)
-        _OWED.write(self._repository, token)
+        _MISSING_CONTENT.write(self._repository, token)
         self._missing_token = token
 
     def clear_missing_content(self, token: bytes | None) -> None:
@@ -133,7 +133,7 @@ class Placement:
         """
         if token is not None and token == self.missing_content_token:
             MISSING.remove(self._repository)
-            _OWED.remove(self._repository)
+            _MISSING_CONTENT.remove(self._repository)
             self._missing_token, self.has_lost_packs = None, False
 
     def begin(self) -> tuple[str, str]:
