@@ -28,7 +28,7 @@ from aeorsync.storage.tree.views import is_system_key
 
 _MISSING_CONTENT: Final = Note("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
-_WHOLE: Final = Note("placement", "whole", TEXT)
+_COMPLETE_DIGEST: Final = Note("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()
@@ -65,7 +65,7 @@ class Placement:
         # The `digest` from when this node last had all its assigned content; empty if that was all
         # content. It is set to a different value once the placement has changed and content was
         # skipped.
-        self.complete_digest = _WHOLE.read(repository) or ""
+        self.complete_digest = _COMPLETE_DIGEST.read(repository) or ""
         self._partial_marked_for: tuple[object, object] = (None, None)
         self._known: _PlacementCache | None = None
 
@@ -149,9 +149,9 @@ class Placement:
 
     def _set_complete_digest(self, text: str) -> None:
         if text:
-            _WHOLE.write(self._repository, text)
+            _COMPLETE_DIGEST.write(self._repository, text)
         else:
-            _WHOLE.remove(self._repository)
+            _COMPLETE_DIGEST.remove(self._repository)
         self.complete_digest = text
 
     def share(self, key: bytes) -> Share | None:
