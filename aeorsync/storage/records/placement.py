@@ -38,7 +38,7 @@ EVERYWHERE: Final[Rule] = (None, ())
 """The rule under which all nodes store the files."""
 
 
-class Share(NamedTuple):
+class PlacementGroup(NamedTuple):
     """A set of files that have the same holders."""
 
     copies: int | None  # number of holders; None for all eligible nodes
@@ -154,7 +154,7 @@ class Placement:
             _COMPLETE_DIGEST.remove(self._repository)
         self.complete_digest = text
 
-    def share(self, key: bytes) -> Share | None:
+    def share(self, key: bytes) -> PlacementGroup | None:
         """Return the share of the file at a tree key, or None if all nodes store the file.
 
         The version history of a path belongs to the same share as the path.
@@ -167,7 +167,7 @@ class Placement:
         path = from_key(key)
         rule = self._policies.at(path)
         return (
-            Share(rule.copies, rule.zones, partition_of(path))
+            PlacementGroup(rule.copies, rule.zones, partition_of(path))
             if rule.is_partially_replicated
             else None
         )

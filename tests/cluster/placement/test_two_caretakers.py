@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.records.placement import Share
+from aeorsync.storage.records.placement import PlacementGroup
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
@@ -40,8 +40,8 @@ def postgres() -> Iterator[Server]:
 class Sees(Keeps):
     """One process's view of file placement, with one copy required."""
 
-    def share(self, key: bytes) -> Share | None:
-        return None if self.is_placed_here(key) else Share(1, (), 0)
+    def share(self, key: bytes) -> PlacementGroup | None:
+        return None if self.is_placed_here(key) else PlacementGroup(1, (), 0)
 
 
 async def _confirms(*_: object, **__: object) -> bytes:
