@@ -174,7 +174,9 @@ async def complete_pending_join(
     with bus.listen() as commits:
         if peer_id is not None:
             await member.guarantees.vote.begin_joining()
-            await blocking.run(Members(data.repository).prepare_join, granted.left, through=peer_id)
+            await blocking.run(
+                Members(data.repository).prepare_join, granted.left, through=peer_id
+            )
         await member.admit_and_connect(granted.address, granted.terms, peer_id)
         key_fingerprint = fingerprint(data.key)
         for address in filter(None, (granted.address, granted.settled)):

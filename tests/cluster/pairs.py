@@ -97,7 +97,9 @@ class Network:
     peers: dict[str, FakePeer]
     dialed: list[str] = field(default_factory=list)
 
-    def unstarted(self, wall: WallClock | None = None, facts: NodeMetadata | None = None) -> Member:
+    def unstarted(
+        self, wall: WallClock | None = None, facts: NodeMetadata | None = None
+    ) -> Member:
         """Return the local node without starting it."""
         return Member(
             self.ours,

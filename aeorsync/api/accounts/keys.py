@@ -66,7 +66,7 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts, new_key, key_not_found_error
+from aeorsync.storage.records.accounts import Accounts, key_not_found_error, new_key
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")

@@ -24,7 +24,7 @@ from aeorsync.core.policies import Copies, to_glob
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.placement import EVERYWHERE, Placement, Rule
+from aeorsync.storage.records.placement import EVERYWHERE, Placement, PlacementRule
 
 _PEER_TIMEOUT_S: Final = 3.0
 """Timeout for other nodes, in seconds."""
@@ -168,7 +168,7 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
     """Build the response. Blocking."""
     names = node.member.node_names()
     placement = node.repository.placement
-    folders: dict[Rule, list[str]] = {}
+    folders: dict[PlacementRule, list[str]] = {}
     for folder, rule in sorted({ROOT: EVERYWHERE, **placement.rules()}.items()):
         folders.setdefault(rule, []).append(to_glob(folder))
     partitions = range(PARTITIONS)
@@ -189,7 +189,11 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
 
 
 def _folder(
-    placement: Placement, rule: Rule, folders: list[str], names: Mapping[int, str], chosen: range
+    placement: Placement,
+    rule: PlacementRule,
+    folders: list[str],
+    names: Mapping[int, str],
+    chosen: range,
 ) -> FolderPlacement:
     found = placement.placement_map(rule)
     shares = [

@@ -109,7 +109,9 @@ class Client:
             return False
         return read.seen.content == self._content(version)
 
-    def record_of_read(self, path: TreePath, version: Version, *, is_reread: bool) -> ReadRecord | None:
+    def record_of_read(
+        self, path: TreePath, version: Version, *, is_reread: bool
+    ) -> ReadRecord | None:
         """Return the record for a version that is being sent; None if nothing would change.
 
         With ``is_reread``, the content may never reach the program that has the file open.

@@ -125,7 +125,9 @@ async def clean_up(node: Node) -> Cleaned:
     now_ms = await blocking.run(node.repository.proven_time.now_ms)
     pruned = await blocking.run(snapshots.prune_snapshots, node.repository, now_ms)
     # Every node does this. Deleting the same record on several nodes is harmless.
-    sessions, keys = await blocking.await_result(await blocking.run(node.accounts.remove_expired, now_ms))
+    sessions, keys = await blocking.await_result(
+        await blocking.run(node.accounts.remove_expired, now_ms)
+    )
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
 
 

@@ -254,7 +254,9 @@ class Authenticator:
         generation, is_revoked = self._cache.login_sessions.get(session, (-1, False))
         if generation != self._generation:
             generation = self._generation
-            is_revoked = await blocking.run(self.node.accounts.sessions.is_revoked, key_id, session)
+            is_revoked = await blocking.run(
+                self.node.accounts.sessions.is_revoked, key_id, session
+            )
             _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
 

@@ -11,7 +11,7 @@ from typing import Final
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.dav_reads import PendingReads, ReadRecord, ReadBatch, save_batch
+from aeorsync.storage.records.dav_reads import PendingReads, ReadBatch, ReadRecord, save_batch
 from aeorsync.storage.repository import Repository
 
 _INTERVAL_S: Final = 1.0

@@ -73,7 +73,9 @@ class Roster:
         self.disconnected_nodes = DisconnectedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
-        self._gone = RecordCache(repository, MEMBERS, self._records.removed_or_former_ids, frozenset[int]())
+        self._gone = RecordCache(
+            repository, MEMBERS, self._records.removed_or_former_ids, frozenset[int]()
+        )
         self._known: dict[int, Membership] = {}
         # The writer thread increments this before the caller that changed a record resumes.
         self._generation = 1

@@ -199,7 +199,9 @@ class Rebalancer:
         if not found.lacking:
             await blocking.run(self._repository.flush)  # before recording that nothing is missing
             if owed is not None:
-                paid = self._repository.commit(lambda _: self._placement.clear_missing_content(owed))
+                paid = self._repository.commit(
+                    lambda _: self._placement.clear_missing_content(owed)
+                )
                 await blocking.await_result(paid)
             return True
         _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)

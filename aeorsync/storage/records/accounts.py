@@ -37,8 +37,8 @@ KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
 
-Expired and revoked keys count until `Accounts.remove_expired` removes them, except public links. Root's
-keys count only if they were created with a limited key."""
+Expired and revoked keys count until `Accounts.remove_expired` removes them, except public links.
+Root's keys count only if they were created with a limited key."""
 MAX_NEW_RECORD_BYTES = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
@@ -130,11 +130,11 @@ class Accounts:
     ) -> "Future[KeyRecord]":
         """Write a new key, which inherits the limits that its parent key has in that commit.
 
-        ``parent_key`` is the parent key, or None for root without a key. Raises `BadRequestError` if
-        the rules, combined with the inherited rules, are too slow to match. Raises `ConflictError`
-        if the user has too many keys. The future returns the record as written. It fails if the
-        rules are too long, if the delegation chain from root is too long, or if the user or the
-        parent key is gone.
+        ``parent_key`` is the parent key, or None for root without a key. Raises `BadRequestError`
+        if the rules, combined with the inherited rules, are too slow to match. Raises
+        `ConflictError` if the user has too many keys. The future returns the record as written. It
+        fails if the rules are too long, if the delegation chain from root is too long, or if the
+        user or the parent key is gone.
         """
         parent_record = None if parent_key is None else self.by_id(parent_key)
         if record.user_id != ROOT or (parent_record is not None and parent_record.is_limited):
@@ -146,7 +146,9 @@ class Accounts:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
-            made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
+            made = delegation.inherit_parent_limits(
+                record, self._require_parent_key(keys, parent_key)
+            )
             if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
                 text = (
                     "the rules of this key, combined with those of its parent keys, are too long"
@@ -182,8 +184,9 @@ class Accounts:
     ) -> "Future[set[UUID]]":
         """Revoke keys and end their login sessions in one commit.
 
-        ``with_descendants`` also revokes all their descendants as of that commit. The future returns the
-        newly revoked keys. Raises `ConflictError` if a key is in the identity file of this node.
+        ``with_descendants`` also revokes all their descendants as of that commit. The future
+        returns the newly revoked keys. Raises `ConflictError` if a key is in the identity file of
+        this node.
         """
         for key_id in key_ids:
             self._reject_identity_key(key_id)
@@ -270,7 +273,9 @@ class Accounts:
                     sessions.remove(name)
         return revoked
 
-    def _require_parent_key(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
+    def _require_parent_key(
+        self, keys: RecordEditor[KeyRecord], key_id: UUID | None
+    ) -> KeyRecord | None:
         if key_id is None:
             return None
         parent_key = self._find_identity_key(key_id) or keys.get(str(key_id))

@@ -136,7 +136,9 @@ class ExposedKeyScanner:
             path, entry = paths.from_key(key), view.entry(key)
             contents = [] if entry is None else [one.content for one in entry.versions]
             small = [one for one in contents if 0 < one.size <= _MAX_BYTES]
-            texts = [text for text in map(self._read_small_file, small) if _contains_key(path, text)]
+            texts = [
+                text for text in map(self._read_small_file, small) if _contains_key(path, text)
+            ]
             if not (texts or small):
                 position.keys.discard(key)
             elif texts:

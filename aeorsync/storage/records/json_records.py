@@ -78,7 +78,11 @@ class RecordStore(Generic[R]):
         for key, data in items:
             path = from_key(key)
             own = name(path).removesuffix(_SUFFIX)
-            record = self.merge_versions(decode_entry(data)) if path == self.schema.record_path(own) else None
+            record = (
+                self.merge_versions(decode_entry(data))
+                if path == self.schema.record_path(own)
+                else None
+            )
             if record is not None:
                 yield own, record
 
@@ -130,7 +134,9 @@ class RecordEditor(Generic[R]):
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `RecordStore.get`."""
-        return self._store.merge_versions(self.draft.entry(to_key(self._store.schema.record_path(record))))
+        return self._store.merge_versions(
+            self.draft.entry(to_key(self._store.schema.record_path(record)))
+        )
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""

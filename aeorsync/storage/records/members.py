@@ -231,7 +231,9 @@ def _find_departed_members(children: list[Child]) -> frozenset[int]:
         if child.entry is not None and _NAME.match(name(child.path))
     }
     return frozenset(
-        node for node, entry in entries.items() if _all_versions_match(entry, _Record(node, left=True))
+        node
+        for node, entry in entries.items()
+        if _all_versions_match(entry, _Record(node, left=True))
     )
 
 

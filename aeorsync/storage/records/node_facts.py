@@ -201,11 +201,15 @@ class NodeMetadataStore:
         return None if metadata is None else (child.version.created, int(file[1]), metadata)
 
 
-def _display_names(metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet[int]) -> Mapping[int, str]:
+def _display_names(
+    metadata: Mapping[int, NodeMetadata], member_ids: AbstractSet[int]
+) -> Mapping[int, str]:
     """Return the names of all nodes, with unique names for the members in ``member_ids``."""
     # A former member keeps its name, but other nodes may use that name too.
     gone = {one: record.name for one, record in metadata.items() if one not in member_ids}
-    return gone | unique_names((one, record.name) for one, record in metadata.items() if one in member_ids)
+    return gone | unique_names(
+        (one, record.name) for one, record in metadata.items() if one in member_ids
+    )
 
 
 def _valid_addresses(texts: Iterable[str]) -> tuple[str, ...]:

@@ -32,9 +32,9 @@ _COMPLETE_DIGEST: Final = Note("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()
-Rule: TypeAlias = tuple[int | None, tuple[str, ...]]
+PlacementRule: TypeAlias = tuple[int | None, tuple[str, ...]]
 """A folder's number of copies (None for all nodes) and its zones (empty for any zone)."""
-EVERYWHERE: Final[Rule] = (None, ())
+EVERYWHERE: Final[PlacementRule] = (None, ())
 """The rule under which all nodes store the files."""
 
 
@@ -177,7 +177,9 @@ class Placement:
         group = self.share(to_key(path))
         if group is None:
             return None
-        return self._current_cache().map((group.copies, group.zones)).holders(group.partition) or None
+        return (
+            self._current_cache().map((group.copies, group.zones)).holders(group.partition) or None
+        )
 
     def all_holders(self) -> set[tuple[int, ...]]:
         """Return every value other than None that `holders` can return."""
@@ -193,7 +195,7 @@ class Placement:
         maps = [known.map(rule).digest for rule in rules.values() if rule != EVERYWHERE]
         return content_hash(repr((rules, maps)).encode()).hex()[:_DIGITS]
 
-    def rules(self) -> dict[TreePath, Rule]:
+    def rules(self) -> dict[TreePath, PlacementRule]:
         """Return the effective rule of each folder that has a policy."""
         table = self._policies.table
         return {
@@ -211,13 +213,20 @@ class Placement:
         """The nodes that are leaving."""
         return self._current_cache().leaving
 
-    def placement_map(self, rule: Rule, without: AbstractSet[int] = _NO_NODES) -> PlacementMap:
+    def placement_map(
+        self, rule: PlacementRule, without: AbstractSet[int] = _NO_NODES
+    ) -> PlacementMap:
         """Return the placement map for a rule, optionally excluding some nodes."""
         known = self._current_cache()
         return known.compute_map(rule, without) if without else known.map(rule)
 
     def _current_cache(self) -> "_PlacementCache":
-        metadata, failed, roles, known = self._metadata.all(), self.failed, self.roles.all(), self._known
+        metadata, failed, roles, known = (
+            self._metadata.all(),
+            self.failed,
+            self.roles.all(),
+            self._known,
+        )
         if known is None or not known.matches_inputs(metadata, failed, roles):
             members = self._members.all().values()
             sites = [
@@ -242,22 +251,27 @@ class _PlacementCache:
         self._facts, self._failed, self._roles, self._sites = metadata, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
         # The nodes that store only their assigned content. All other nodes store everything.
-        self.limited_nodes = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
-        self._maps: dict[Rule, PlacementMap] = {}
+        self.limited_nodes = self.leaving.union(
+            one.node_id for one in sites if one.removed_at is None
+        )
+        self._maps: dict[PlacementRule, PlacementMap] = {}
 
     def matches_inputs(
-        self, metadata: Mapping[int, NodeMetadata], failed: frozenset[int], roles: Mapping[int, Role]
+        self,
+        metadata: Mapping[int, NodeMetadata],
+        failed: frozenset[int],
+        roles: Mapping[int, Role],
     ) -> bool:
         """Return whether the maps were computed from these inputs."""
         return self._facts is metadata and self._failed is failed and self._roles is roles
 
-    def map(self, rule: Rule) -> PlacementMap:
+    def map(self, rule: PlacementRule) -> PlacementMap:
         """Return the cached placement map for a rule."""
         if rule not in self._maps:
             self._maps[rule] = self.compute_map(rule, _NO_NODES)
         return self._maps[rule]
 
-    def compute_map(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
+    def compute_map(self, rule: PlacementRule, without: AbstractSet[int]) -> PlacementMap:
         """Compute the placement map for a rule, also excluding the nodes in ``without``."""
         copies, zones = rule
         gone = self._failed | self.leaving | without

@@ -221,7 +221,9 @@ def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
 def test_key_is_rejected_if_its_combined_rules_are_too_long(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert accounts.MAX_NEW_RECORD_BYTES <= MAX_RECORD // 4, "room is left for what changes and joins add"
+    assert accounts.MAX_NEW_RECORD_BYTES <= MAX_RECORD // 4, (
+        "room is left for what changes and joins add"
+    )
     monkeypatch.setattr(accounts, "MAX_NEW_RECORD_BYTES", 2000)
     first, second, third = ([{f"/{letter * 600}": "-r--l---"}] for letter in "abc")
     key = make(call, make(call, rules=first)["key"], rules=second)

@@ -8,7 +8,12 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import CorruptError
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeMetadata, NodeMetadataStore
+from aeorsync.storage.records.node_facts import (
+    MAX_ADDRESSES,
+    NODES,
+    NodeMetadata,
+    NodeMetadataStore,
+)
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import held, put_record
