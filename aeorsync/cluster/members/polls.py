@@ -34,8 +34,8 @@ from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.records.followed import read_record
 from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.record_cache import read_record
 from aeorsync.storage.repository import Repository
 
 QUERIES_FOLDER: Final = join(SYSTEM, "questions")

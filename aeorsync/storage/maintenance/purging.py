@@ -28,9 +28,9 @@ from aeorsync.storage.changes.purge import (
     related_entries_in_view,
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, report_purge_status
+from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import describe_trees, has_traces, remove_purged_versions
 from aeorsync.storage.tree.snapshot_records import (

@@ -21,7 +21,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import delete_record, put_record
+from aeorsync.storage.records.record_cache import delete_record, put_record
 
 T = TypeVar("T")
 _SUFFIX = ".json"

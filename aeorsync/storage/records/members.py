@@ -30,7 +30,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import read_record
+from aeorsync.storage.records.record_cache import read_record
 from aeorsync.storage.store.notes import FLAG, Note, msgpack_encoding
 from aeorsync.storage.store.origin import DOUBT
 from aeorsync.storage.tree.views import Child, View

@@ -25,8 +25,8 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import RecordCache, read_record
 from aeorsync.storage.records.members import MEMBERS, Members
+from aeorsync.storage.records.record_cache import RecordCache, read_record
 from aeorsync.storage.tree.views import Child
 
 NODES: Final = join(SYSTEM, "nodes")

@@ -38,7 +38,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import (
+from aeorsync.storage.records.record_cache import (
     RecordCache,
     delete_record,
     put_record,

@@ -25,8 +25,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.followed import RecordCache
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
+from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View

@@ -22,7 +22,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import RecordCache
+from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.store.notes import DECIMAL, Note
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")

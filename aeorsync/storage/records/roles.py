@@ -22,7 +22,7 @@ from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import (
+from aeorsync.storage.records.record_cache import (
     RecordCache,
     put_record,
     read_record,

@@ -43,7 +43,7 @@ from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.commit.resolved_conflicts import Tombstone
-from aeorsync.storage.records.followed import delete_record
+from aeorsync.storage.records.record_cache import delete_record
 from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below

@@ -17,7 +17,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import DECODE_ERRORS, AeorError, DeniedError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.records.followed import put_record
+from aeorsync.storage.records.record_cache import put_record
 from aeorsync.storage.repository import Repository
 
 RECORD: Final = join(SYSTEM, "lifecycle.json")

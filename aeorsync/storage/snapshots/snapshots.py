@@ -24,7 +24,7 @@ from aeorsync.runtime import randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.replaced_versions import find_past_version
-from aeorsync.storage.records.followed import delete_record, put_record
+from aeorsync.storage.records.record_cache import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import PromotionResult
