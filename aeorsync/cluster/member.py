@@ -76,7 +76,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.members import Membership
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.records.roles import NO_ROLE_SETTINGS, RoleSettings
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings

@@ -15,7 +15,7 @@ from aeorsync.config.settings import SETTINGS, Settings
 from aeorsync.config.values import is_loopback
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 
 _DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_TIMEOUT_S: Final = 2.0

@@ -28,7 +28,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.members import Members, Membership
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 

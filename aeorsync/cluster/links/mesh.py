@@ -34,7 +34,7 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 
 RECONCILE_PAUSE_S: Final = 1.0
 """Pause between checks of the links; membership changes are handled immediately."""

@@ -401,7 +401,7 @@ class PeerDiscovery:
 
     The first candidates are the address that the node sent when it last connected
     (`wire.headers.CALLER_URL_HEADER`), the addresses that it publishes to all members
-    (`storage.records.node_facts`), and its previous addresses (`PeerConnectionRecord.others`).
+    (`storage.records.node_metadata`), and its previous addresses (`PeerConnectionRecord.others`).
     Next come the addresses at which active peers reach it, and those that other nodes have
     vacated, because addresses get swapped and reused.
 

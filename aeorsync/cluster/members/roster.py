@@ -30,7 +30,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
-from aeorsync.storage.records.node_facts import NODES, NodeMetadata, NodeMetadataStore
+from aeorsync.storage.records.node_metadata import NODES, NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.records.revocations import REVOCATIONS, REVOKED_UNTIL, Revocations
 from aeorsync.storage.records.roles import ROLES

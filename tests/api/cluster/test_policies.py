@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 from tests.api.conftest import Browser, Start
 
 GONE = 6

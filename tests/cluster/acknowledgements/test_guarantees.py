@@ -17,7 +17,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
+from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import Standing, Taken
 from tests.support.clock import FakeClock

@@ -18,7 +18,7 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NODES, NodeMetadata
+from aeorsync.storage.records.node_metadata import NODES, NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import B, C, Network

@@ -13,7 +13,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.records.members import JOINING, Members
-from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
+from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.clock import FakeClock

@@ -8,7 +8,7 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import CorruptError
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import (
+from aeorsync.storage.records.node_metadata import (
     MAX_ADDRESSES,
     NODES,
     NodeMetadata,

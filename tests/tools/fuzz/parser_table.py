@@ -86,7 +86,7 @@ from aeorsync.runtime.compression import apply_delta, compress, decompress, make
 from aeorsync.search import decoding, office
 from aeorsync.search.words import parse_query
 from aeorsync.storage.commit import replaced_versions
-from aeorsync.storage.records import dav_reads, node_facts, purges
+from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
 from aeorsync.storage.records.public_links import LinkUse
 from aeorsync.storage.records.roles import parse_role
@@ -1498,7 +1498,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "facts about a node",
-        node_facts.parse_facts,
+        node_metadata.parse_facts,
         lines('{"name":"nas","addresses":["http://nas:1"],"zone":"a","topology":"mesh"}'),
         ("storage.records.node_facts:parse_facts",),
     ),

@@ -26,7 +26,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.node_facts import NodeMetadata
+from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.tree.views import PinnedViews
 from tests.support.versionless import versionless_peers
 from tests.tools.simulation.net import HERE, Network, Place, Way

@@ -51,7 +51,7 @@ from aeorsync.storage.content.files import (
 )
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.records.node_facts import NodeMetadata, NodeMetadataStore
+from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.snapshots.snapshots import kept_trees
 from aeorsync.storage.store.base import StoredChunk
