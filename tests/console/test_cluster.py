@@ -337,7 +337,7 @@ def test_folder_policy_is_validated_created_and_removed(
     dialog.get_by_label("Folder").fill("Photos/*.jpg")
     dialog.get_by_label("Concurrent edits").select_option("newest")
     press(dialog, "Save")
-    expect(dialog.get_by_role("alert")).to_contain_text("a policy is for a folder")
+    expect(dialog.get_by_role("alert")).to_contain_text("a policy applies to a folder")
     dialog.get_by_label("Folder").fill("Photos")
     dialog.get_by_label("Writable on").select_option("Selected nodes")
     press(dialog, "Save")
