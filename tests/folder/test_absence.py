@@ -142,7 +142,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
         host.repository.policies.change(parse("/"), {"keep_versions": 0}).result(10)
     versions(a, "1", "2")
     if server == "has only its name":
-        GarbageCollector(host.repository, host.wall).run(deleted=True, at_once=True)
+        GarbageCollector(host.repository, host.wall).run(deleted=True, erase_all=True)
     b.write("x", "1")
     sync(b, a)
     assert a.texts == b.texts

@@ -131,7 +131,7 @@ class GarbageCollector:
         *,
         dry_run: bool = False,
         deleted: bool = False,
-        at_once: bool = False,
+        erase_all: bool = False,
         progress: Progress = ignore_progress,
         check: Callable[[], None] = lambda: None,
         released: DroppableFiles = NO_DROPPABLE_FILES,
@@ -140,7 +140,7 @@ class GarbageCollector:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
 
         With ``deleted``, the chunks of deleted files are also swept, so those files can no longer
-        be undeleted on this node. With ``at_once``, all garbage is erased from the store's files
+        be undeleted on this node. With ``erase_all``, all garbage is erased from the store's files
         regardless of its age, and a client that commits a recently touched chunk must upload it
         again. For ``backup_days``, see `Store.compact`.
 
@@ -165,7 +165,7 @@ class GarbageCollector:
             if deleted and is_limited:
                 # A file may have moved to a path that other nodes store but have not fetched yet.
                 since = now_ms - DAY_MS
-            if at_once:
+            if erase_all:
                 before, garbage = before if is_limited else NEVER_MS, 0.0
             plan = NO_EVICTION
             if since != NEVER_MS:

@@ -225,7 +225,7 @@ class PurgeWorker:
             # This is also the first commit that needs none of the tree nodes with the purged
             # hashes.
             self._report_status(purge, _COLLECTING)
-        held_back = self._collector.run(at_once=True).held_back
+        held_back = self._collector.run(erase_all=True).held_back
         if held_back is None:
             self._clear_search_index()
         for purge in due:

@@ -149,7 +149,7 @@ def test_purge_leaves_no_bloom_filter_false_positive(
     marks = marking.BloomFilter(2, 1)
     marks.add(chunk_id(NEW))
     leave(node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in marks))
-    collect(node, clock, at_once=True)
+    collect(node, clock, erase_all=True)
     assert held(node) == {chunk_id(NEW)}
 
 
