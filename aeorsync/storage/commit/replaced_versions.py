@@ -99,7 +99,7 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
             if retention_s(from_key(key)):
                 retain_version(draft, key, version)
         if key not in draft.peer_merged_keys:
-            arrivals.note(key, before, after)
+            arrivals.record_change(key, before, after)
     arrivals.finish()
 
 

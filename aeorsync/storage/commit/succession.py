@@ -74,7 +74,7 @@ class ArrivalRecorder:
         self._stored = ArrivalReader(draft.view)
         self._new: list[NewVersion] = []
 
-    def note(self, key: bytes, before: Entry | None, after: Entry) -> None:
+    def record_change(self, key: bytes, before: Entry | None, after: Entry) -> None:
         """Record a local change to a path."""
         old = () if before is None else before.versions
         is_first = all(one.is_purge for one in old)
