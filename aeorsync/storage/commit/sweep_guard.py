@@ -79,7 +79,7 @@ class SweepGuard:
             self._sweeps += 1
             self._proven.clear()
 
-    def check(self, draft: Draft) -> None:
+    def check_chunks_stored(self, draft: Draft) -> None:
         """Check that all chunks of the current operation's new files are stored.
 
         Raises `UnavailableError` if any were swept after being uploaded or reported as present.

@@ -442,7 +442,7 @@ class Writer:
                 by.stored_response.reject_duplicate(before)
             value = operation.run(draft)
             by.check_edits(draft)
-            self.sweep_guard.check(draft)
+            self.sweep_guard.check_chunks_stored(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.retain_bases(draft)
             retain_replaced_versions(draft, self._version_retention_s)
