@@ -270,7 +270,7 @@ class ConflictBases:
     """
 
     def __init__(self, touch: Callable[[Collection[Content]], bool]) -> None:
-        """Start empty. For ``touch``, see `SweepGuard.touch`."""
+        """Start empty. For ``touch``, see `SweepGuard.touch_contents`."""
         self._touch = touch
         self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
 

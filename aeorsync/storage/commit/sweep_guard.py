@@ -94,7 +94,7 @@ class SweepGuard:
             if version.kind == Kind.FILE and not version.deleted
         }
         added = {one for one in added if self._proven.get(one) != self._sweeps}
-        if added and (fresh := added - draft.list_prior_contents()) and not self.touch(fresh):
+        if added and (fresh := added - draft.list_prior_contents()) and not self.touch_contents(fresh):
             raise UnavailableError(
                 "some of this data was garbage-collected before it was committed; nothing "
                 "was changed; upload it again"
@@ -103,7 +103,7 @@ class SweepGuard:
             for content in list(islice(list(self._proven), _MAX_PROVEN // 2)):
                 self._proven.pop(content, None)
 
-    def touch(self, contents: Collection[Content]) -> bool:
+    def touch_contents(self, contents: Collection[Content]) -> bool:
         """Protect the chunks of files temporarily, and return whether all are stored."""
         try:
             return not find_missing_chunks(self._store.touch, self._reader, contents)[0]
@@ -128,8 +128,8 @@ class SweepGuard:
             if placement.is_placed_here(key):
                 named |= {one for one, is_live in new.items() if is_live and one not in old}
         for content in replaced:
-            self.touch([content])
-        if not self.touch(named):
+            self.touch_contents([content])
+        if not self.touch_contents(named):
             placement.mark_content_missing()
 
 

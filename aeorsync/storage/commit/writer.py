@@ -152,7 +152,7 @@ class Writer:
         self._cache = cache
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
-        self._bases = ConflictBases(self.sweep_guard.touch)
+        self._bases = ConflictBases(self.sweep_guard.touch_contents)
         self._version_retention_s = version_retention_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.reusable_dots`

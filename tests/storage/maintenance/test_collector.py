@@ -381,7 +381,7 @@ def test_upload_started_after_the_last_collection_is_not_rechecked(
 ) -> None:
     collect(node, clock)
     file = FileState(node.store_bytes(NEW), "")
-    with patch.object(SweepGuard, "touch", return_value=True) as touch:
+    with patch.object(SweepGuard, "touch_contents", return_value=True) as touch:
         do(node, put_file, "/a", file)
         touch.assert_not_called()
         collect(node, clock)
