@@ -127,7 +127,7 @@ class KnowledgeTracker:
                 _PEER_KNOWLEDGE.write(self._store, learnt)
                 self._from_peers = learnt
 
-    def end(self, dots: Iterable[Dot]) -> None:
+    def record_ended_incarnations(self, dots: Iterable[Dot]) -> None:
         """Record the last dots of incarnations that have ended; durable on return."""
         with self._locked_cache():
             for incarnation, n in dots:
@@ -407,7 +407,7 @@ class Writer:
             self._store.flush()
             return results
         if draft.ended_dots:
-            self.knowledge.end(draft.ended_dots)
+            self.knowledge.record_ended_incarnations(draft.ended_dots)
         if commit.after.stamp < head.stamp:
             # The clock has gone far back: it was far ahead before, or is far behind now.
             AHEAD.write(self._store, value=True)
