@@ -148,7 +148,7 @@ class Repository(PlainRepository):
     @property
     def queued_operations(self) -> int:
         """Approximate number of operations that wait for the next commit."""
-        return self._writer.waiting
+        return self._writer.queued_operations
 
     # Trees of snapshots and forks
 

@@ -275,7 +275,7 @@ class Writer:
                 self._notify_external_commits()
 
     @property
-    def waiting(self) -> int:
+    def queued_operations(self) -> int:
         """Approximate number of operations that wait for the next commit."""
         return self._queue.qsize()
 

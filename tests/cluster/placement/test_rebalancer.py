@@ -129,7 +129,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     def owe_slowly() -> None:
         Placement.mark_content_missing(placement)
         is_noted.set()
-        while not (writer.waiting or has_looked.wait(0.01)):
+        while not (writer.queued_operations or has_looked.wait(0.01)):
             pass
 
     def write_first(space: str, name: str, value: bytes | None) -> None:
