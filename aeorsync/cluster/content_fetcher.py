@@ -179,7 +179,7 @@ class ContentFetcher:
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
             except TimeoutError:
                 return
-            if borrowed.available_bytes <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
+            if borrowed.available_bytes <= _MIN_PREFETCH_SPACE or borrowed.filter_uncached((middle,)):
                 return
             self._start_chunk_fetch(
                 await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2])
@@ -196,7 +196,7 @@ class ContentFetcher:
 
     def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository
-        lacking = repository.chunk_source.lacking(names)
+        lacking = repository.chunk_source.filter_uncached(names)
         missing = repository.missing_chunks(lacking) if lacking else ()
         is_limited = repository.placement.is_limited
         lost = LOST.all(repository) if missing and is_limited else {}

@@ -151,7 +151,7 @@ class RemoteChunkCache:
         chunk = self._pop_chunk(name)
         self._size -= 0 if chunk is None else len(chunk.data)
 
-    def lacking(self, ids: Iterable[bytes]) -> list[bytes]:
+    def filter_uncached(self, ids: Iterable[bytes]) -> list[bytes]:
         """Return those chunks that are not borrowed."""
         with self._lock:
             return [name for name in ids if not (name in self._unread or name in self._read)]

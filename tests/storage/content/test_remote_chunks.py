@@ -33,9 +33,9 @@ def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPa
     shelf.cache_chunks(chunks[:3])
     assert shelf.chunks([chunks[1].id]) == [chunks[1]]
     shelf.cache_chunks(chunks[3:4])
-    assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[1].id, chunks[4].id]
+    assert shelf.filter_uncached([chunk.id for chunk in chunks]) == [chunks[1].id, chunks[4].id]
     shelf.cache_chunks(chunks[4:])
-    assert shelf.lacking([chunk.id for chunk in chunks]) == [chunks[0].id, chunks[1].id]
+    assert shelf.filter_uncached([chunk.id for chunk in chunks]) == [chunks[0].id, chunks[1].id]
     assert shelf.available_bytes == 0
 
 
@@ -46,7 +46,7 @@ def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
     damaged = StoredChunk(chunk_id(b"whole"), 0, 5, b"wrong")
     reader.chunk_source.cache_chunks([sound, damaged])
     reader.chunk_source.quarantine([sound.id, damaged.id])
-    assert reader.chunk_source.lacking([sound.id, damaged.id]) == [damaged.id]
+    assert reader.chunk_source.filter_uncached([sound.id, damaged.id]) == [damaged.id]
     assert reader.chunk_source.size == 5
     assert not reader.chunk_source.were_damaged([sound.id])
     assert reader.chunk_source.were_damaged([sound.id, damaged.id])
