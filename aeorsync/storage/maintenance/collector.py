@@ -218,7 +218,7 @@ class _CollectionRun:
     stopped: threading.Event
     progress: Progress
     check: Callable[[], None]
-    give_up: Callable[[int], None]
+    close_old_views: Callable[[int], None]
     _marking: GarbageMarker = field(init=False)
     _marked: Head | None = field(init=False, default=None)
     _absent: dict[bytes, str] = field(init=False, default_factory=dict)
@@ -346,7 +346,7 @@ class _CollectionRun:
                 return
 
     def _has_old_readers(self) -> bool:
-        self.give_up(self._began)
+        self.close_old_views(self._began)
         oldest = self._store.pins.oldest()
         return oldest is not None and oldest < self._began
 
