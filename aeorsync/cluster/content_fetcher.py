@@ -179,7 +179,9 @@ class ContentFetcher:
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
             except TimeoutError:
                 return
-            if borrowed.available_bytes <= _MIN_PREFETCH_SPACE or borrowed.filter_uncached((middle,)):
+            if borrowed.available_bytes <= _MIN_PREFETCH_SPACE or borrowed.filter_uncached(
+                (middle,)
+            ):
                 return
             self._start_chunk_fetch(
                 await self._find_unrequested_chunks(names[at : at + _PREFETCH_WINDOW // 2])

@@ -94,7 +94,11 @@ class SweepGuard:
             if version.kind == Kind.FILE and not version.deleted
         }
         added = {one for one in added if self._proven.get(one) != self._sweeps}
-        if added and (fresh := added - draft.list_prior_contents()) and not self.touch_contents(fresh):
+        if (
+            added
+            and (fresh := added - draft.list_prior_contents())
+            and not self.touch_contents(fresh)
+        ):
             raise UnavailableError(
                 "some of this data was garbage-collected before it was committed; nothing "
                 "was changed; upload it again"

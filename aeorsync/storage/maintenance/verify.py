@@ -215,7 +215,7 @@ class _VerificationRun:
             if position.name in self._seen or self._record_if_not_fetched(position.name):
                 continue
             self._seen.add(position.name)
-            node, problem = self._node(position.name)
+            node, problem = self._read_node(position.name)
             if node is not None:
                 problem = node_problem(position, node)
             if problem is not None or node is None:
@@ -236,7 +236,7 @@ class _VerificationRun:
         self._absent.add(name)
         return True
 
-    def _node(self, name: bytes) -> tuple[Node | None, str | None]:
+    def _read_node(self, name: bytes) -> tuple[Node | None, str | None]:
         self.found.nodes += 1
         self._progress("trees", self.found.nodes, 0)
         try:
@@ -251,7 +251,7 @@ class _VerificationRun:
             after = names[-1]
             for name in names:
                 if name not in self._seen:
-                    _, problem = self._node(name)
+                    _, problem = self._read_node(name)
                     if problem is not None:
                         self.found.add("node", None, f"{problem}; nothing needs it")
 
