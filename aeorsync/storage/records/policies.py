@@ -110,9 +110,9 @@ class Policies:
             self._table.invalidate()
 
     def change(
-        self, folder: TreePath, said: dict[str, object], by: Intent = NODE_INTENT
+        self, folder: TreePath, values: dict[str, object], by: Intent = NODE_INTENT
     ) -> "Future[Policy]":
-        """Update a folder's policy. Fields that are not in ``said`` are unchanged.
+        """Update a folder's policy. Fields that are not in ``values`` are unchanged.
 
         The future raises `BadRequestError` if the writer restrictions cannot be expressed for peer
         connections. It raises `ConflictError` if too many folders have a policy, or if the current
@@ -123,16 +123,16 @@ class Policies:
             table = self.table
             stated = table.configured_spelling(folder)
             path = _path(stated)
-            sight = draft.live(path)
-            if sight is None and len(draft.keys_inside(POLICIES)) >= MAX_POLICIES:
+            visible = draft.live(path)
+            if visible is None and len(draft.keys_inside(POLICIES)) >= MAX_POLICIES:
                 raise ConflictError(f"{MAX_POLICIES} folders have a policy, which is the maximum")
-            old = None if sight is None else self._read(sight) or self._last.get(name(path))
-            if sight is not None and old is None:
+            old = None if visible is None else self._read(visible) or self._last.get(name(path))
+            if visible is not None and old is None:
                 raise ConflictError(
                     f"the policy of {folder} cannot be read on this node; nothing was "
                     "changed. Set the policy on another node, or remove it first"
                 )
-            new = msgspec.structs.replace(old or Policy(folder=stated), **said)
+            new = msgspec.structs.replace(old or Policy(folder=stated), **values)
             check_writer_policies(_table_of(draft.view, [*table.configured.values(), new]))
             self._put(draft, new)
             return new
@@ -183,9 +183,9 @@ class Policies:
         with self._repository.view() as view:
             return _table_of(view, found.values())
 
-    def _read(self, sight: VisibleVersions) -> Policy | None:
+    def _read(self, visible: VisibleVersions) -> Policy | None:
         """Return the policy in a record; None if it cannot be read."""
-        return read_record(self._repository, sight.winner.content, parse_policy)
+        return read_record(self._repository, visible.winner.content, parse_policy)
 
 
 def _table_of(view: View, policies: Collection[Policy]) -> PolicyTable:
@@ -223,9 +223,9 @@ def parse_policy(data: bytes) -> Policy:
     )
 
 
-def _known_copies(said: int | str) -> Copies:
+def _known_copies(values: int | str) -> Copies:
     """Parse a record's number of copies. An unknown value means all nodes."""
     try:
-        return parse_copies(str(said))
+        return parse_copies(str(values))
     except BadRequestError:
         return "all"
