@@ -244,9 +244,9 @@ def is_withheld(view: View, shared: str, path: TreePath, version: Version | None
     return temporary_names.is_in_trash(below) or is_private_part(view, path, version)
 
 
-def is_shared_item(link: PublicLink, sight: VisibleVersions | None) -> bool:
+def is_shared_item(link: PublicLink, visible: VisibleVersions | None) -> bool:
     """Whether the item at a link's path is the shared item and not a later replacement.
 
-    ``sight`` is None for a folder without an entry, and for a path that does not exist.
+    ``visible`` is None for a folder without an entry, and for a path that does not exist.
     """
-    return link.thing_created == (0 if sight is None else sight.winner.created)
+    return link.thing_created == (0 if visible is None else visible.winner.created)
