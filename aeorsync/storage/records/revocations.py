@@ -69,18 +69,18 @@ class Revocations:
         serial = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         return min((at for one, at in self.all().items() if revokes(one, serial)), default=None)
 
-    def reject_if_revoked(self, node_id: int, shown: int | None) -> None:
+    def reject_if_revoked(self, node_id: int, presented: int | None) -> None:
         """Reject a node whose certificate was revoked.
 
-        ``shown`` is the serial of the certificate that the node presents, or None to use the one
+        ``presented`` is the serial of the certificate that the node presents, or None to use the one
         it last presented. Raises `RevokedError` if that certificate was revoked.
         """
-        if shown is None or Serial.from_int(shown).node_id != node_id:
-            shown = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
+        if presented is None or Serial.from_int(presented).node_id != node_id:
+            presented = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         else:
             # Open connections report the certificate with which they were established.
-            self._shown[node_id] = max(shown, self._shown.get(node_id, 0))
-        if any(revokes(one, shown) for one in self.all()):
+            self._shown[node_id] = max(presented, self._shown.get(node_id, 0))
+        if any(revokes(one, presented) for one in self.all()):
             error = RevokedError(
                 f"the certificate of node {node_id} was revoked, so no data is exchanged with "
                 "that node. To readmit the node, remove node.pem from its data folder, and "
