@@ -43,8 +43,8 @@ class RoleSettings(msgspec.Struct, frozen=True, omit_defaults=True):
 
 NO_ROLE_SETTINGS: Final = RoleSettings()
 _BY_HASH: Final = {
-    content_hash(msgspec.json.encode(said)): said
-    for said in starmap(
+    content_hash(msgspec.json.encode(settings)): settings
+    for settings in starmap(
         RoleSettings, product((None, False, True), repeat=len(RoleSettings.__struct_fields__))
     )
 }
@@ -74,9 +74,9 @@ class Roles:
         self._given = NO_ROLE_SETTINGS
         self._all = RecordCache[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
-    def apply_settings(self, said: RoleSettings) -> None:
+    def apply_settings(self, settings: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
-        self._given = said
+        self._given = settings
         self._all.invalidate()
 
     def all(self) -> Mapping[int, Role]:
@@ -118,9 +118,9 @@ class Roles:
         )
 
     def change(
-        self, node_id: int, said: dict[str, bool | None], by: Intent = NODE_INTENT
+        self, node_id: int, settings: dict[str, bool | None], by: Intent = NODE_INTENT
     ) -> "Future[None]":
-        """Change a node's role. Fields not in ``said`` are unchanged, and None clears a field.
+        """Change a node's role. Fields not in ``settings`` are unchanged, and None clears a field.
 
         The future raises `ConflictError`, without changing anything, if the node's own settings
         set one of the fields.
@@ -128,14 +128,14 @@ class Roles:
 
         def operation(draft: Draft) -> None:
             given = self._at(draft, _path(node_id, is_given=True))
-            for field in said:
+            for field in settings:
                 if getattr(given, field) is not None:
                     raise ConflictError(
                         f"node {node_id} was started with --{field.replace('_', '-')}, which "
                         "takes precedence; change it there. Nothing was changed"
                     )
             old = self._at(draft, _path(node_id))
-            self._put(draft, _path(node_id), msgspec.structs.replace(old, **said))
+            self._put(draft, _path(node_id), msgspec.structs.replace(old, **settings))
 
         return self._repository.commit(operation, by)
 
@@ -152,8 +152,8 @@ class Roles:
     def _at(self, draft: Draft, path: TreePath) -> RoleSettings:
         return self._read(draft.live(path)) or NO_ROLE_SETTINGS
 
-    def _put(self, draft: Draft, path: TreePath, said: RoleSettings) -> None:
-        put_record(self._repository, draft, path, msgspec.json.encode(said))
+    def _put(self, draft: Draft, path: TreePath, settings: RoleSettings) -> None:
+        put_record(self._repository, draft, path, msgspec.json.encode(settings))
 
     def _read_all(self) -> Mapping[int, Role]:
         from_cluster: dict[int, RoleSettings] = {}
@@ -171,15 +171,15 @@ class Roles:
         }
         return {node: role for node, role in roles.items() if role != PLAIN}
 
-    def _read(self, sight: VisibleVersions | None) -> RoleSettings | None:
+    def _read(self, visible: VisibleVersions | None) -> RoleSettings | None:
         """Return the settings in a record, or None if it is missing or unreadable.
 
         There are few possible contents, so the hash is usually sufficient, even if the content is
         lost.
         """
-        if sight is None:
+        if visible is None:
             return None
-        content = sight.winner.content
+        content = visible.winner.content
         return _BY_HASH.get(content.hash) or read_record(self._repository, content, parse_role)
 
 
@@ -195,11 +195,11 @@ def _path(node_id: int, *, is_given: bool = False) -> TreePath:
     return join(ROLES, f"{node_id}{'.given' * is_given}.json")
 
 
-def _compute_effective_role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
-    said, given = said or NO_ROLE_SETTINGS, given or NO_ROLE_SETTINGS
+def _compute_effective_role(settings: RoleSettings | None, given: RoleSettings | None) -> Role:
+    settings, given = settings or NO_ROLE_SETTINGS, given or NO_ROLE_SETTINGS
     decided = [one for one in RoleSettings.__struct_fields__ if getattr(given, one) is not None]
     values = {
-        one: getattr(given if one in decided else said, one)
+        one: getattr(given if one in decided else settings, one)
         for one in RoleSettings.__struct_fields__
     }
     return Role(**{one: bool(value) for one, value in values.items()}, given=tuple(decided))
