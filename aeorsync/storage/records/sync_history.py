@@ -131,8 +131,8 @@ class SyncHistory:
         self._lock = threading.Lock()
         self._is_silent = False
         self._db = self._open()
-        is_tidy = self._try_transaction(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
-        self._tidy_at = now_ms + (_DAY_MS if is_tidy else 0)
+        is_pruned = self._try_transaction(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
+        self._tidy_at = now_ms + (_DAY_MS if is_pruned else 0)
 
     def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
         """Record the start of a cycle. Return its row id for `end`, or 0 if the write failed."""
