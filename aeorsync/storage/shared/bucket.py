@@ -85,11 +85,11 @@ class Bucket:
     def _request_slot(self) -> Iterator[None]:
         with waiting_for_remote():
             if not self._places.acquire(timeout=_PATIENCE_S):
-                away = UnavailableError(
+                busy = UnavailableError(
                     "too many requests are waiting for the bucket; nothing was changed"
                 )
-                away.retry_after = 1
-                raise away
+                busy.retry_after = 1
+                raise busy
             try:
                 yield
             except (BaseError, OSError) as error:
@@ -152,10 +152,10 @@ class Bucket:
 
 def translate_bucket_error(error: Exception) -> UnavailableError:
     """Convert a bucket error into an `UnavailableError` that suggests a remedy."""
-    told = _error_message(error)
-    if _OTHER_REGION in told:
+    message = _error_message(error)
+    if _OTHER_REGION in message:
         return UnavailableError(f"the bucket rejected the request: {_HINTS['PermanentRedirect']}")
-    found = _ANSWER.search(told)
+    found = _ANSWER.search(message)
     status, code = found.groups() if found else ("", None)
     if code in _FULL or status.startswith("507"):
         text = ", ".join(filter(None, (status, code)))
@@ -167,12 +167,12 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
     if status.startswith("4"):
         text = ", ".join(filter(None, (status, code)))
         hint = _HINTS.get(code or "", "check the bucket name and the credentials")
-        if region := _REGION.search(told):
+        if region := _REGION.search(message):
             hint = hint.replace("set AWS_REGION", f"AWS_REGION={region[1]}")
         return UnavailableError(
             f"the bucket rejected the request ({text}): {hint}; nothing was lost"
         )
-    text = redact(told.partition("\n")[0])
+    text = redact(message.partition("\n")[0])
     if certificate := _CERTIFICATE.search(str(error)):
         text = (
             f"its certificate is not accepted ({certificate[1]}); if your own certificate "
@@ -204,8 +204,8 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
     Raises `AnswerError` if the server rejects the object, and `OSError` if the server does not
     respond or accepts no data for `SILENCE_S`.
     """
-    place = urlsplit(url)
-    connection, target, fields = _route(place)
+    url_parts = urlsplit(url)
+    connection, target, fields = _route(url_parts)
     try:
         connection.putrequest("PUT", target, skip_accept_encoding=True)
         for name, value in {**fields, "Content-Length": str(len(body))}.items():
@@ -218,15 +218,15 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
             _wait_until_sent(connection.sock)
         except (BrokenPipeError, ConnectionResetError):
             pass  # the server may send its rejection before the body is complete
-        answer = connection.getresponse()
-        told = answer.read(_MOST_TOLD).decode("utf-8", "replace")
+        response = connection.getresponse()
+        message = response.read(_MOST_TOLD).decode("utf-8", "replace")
     except http.client.HTTPException as error:
         text = f"the server sent an invalid response: {error!r}"
         raise OSError(text) from error
     finally:
         connection.close()
-    if not HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
-        raise AnswerError(answer.status, f"{answer.reason}: {told}")
+    if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+        raise AnswerError(response.status, f"{response.reason}: {message}")
 
 
 def is_local(host: str) -> bool:
@@ -234,38 +234,38 @@ def is_local(host: str) -> bool:
     return host in _LOCAL or host.startswith("127.")
 
 
-def _wait_until_sent(line: socket) -> None:
+def _wait_until_sent(sock: socket) -> None:
     """Wait until the server has acknowledged the send buffer, which may be large."""
     # A response ends the wait early, except over TLS, where other records may arrive first.
-    heard = select.poll()  # select() does not support descriptors above 1023
-    if not isinstance(line, ssl.SSLSocket):
-        heard.register(line, select.POLLIN)
-    clock, look_s = SystemClock(), 0.001
-    left, since = _unsent(line), clock.monotonic()
+    poller = select.poll()  # select() does not support descriptors above 1023
+    if not isinstance(sock, ssl.SSLSocket):
+        poller.register(sock, select.POLLIN)
+    clock, poll_s = SystemClock(), 0.001
+    left, since = _unsent(sock), clock.monotonic()
     while left:
-        if heard.poll(1000 * look_s):
+        if poller.poll(1000 * poll_s):
             return
-        look_s, now = min(2 * look_s, 0.2), clock.monotonic()
-        if (still := _unsent(line)) < left:
+        poll_s, now = min(2 * poll_s, 0.2), clock.monotonic()
+        if (still := _unsent(sock)) < left:
             left, since = still, now
         elif now - since > SILENCE_S:
             raise TimeoutError("the server timed out")
 
 
-def _unsent(line: socket) -> int:
+def _unsent(sock: socket) -> int:
     """Return the number of bytes that the server has not acknowledged."""
-    size: int = struct.unpack("i", ioctl(line, TIOCOUTQ, b"\0" * 4))[0]
+    size: int = struct.unpack("i", ioctl(sock, TIOCOUTQ, b"\0" * 4))[0]
     return size
 
 
-def _route(place: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[str, str]]:
+def _route(url_parts: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[str, str]]:
     """Return the connection, request target and extra headers, using a proxy if set."""
-    host, is_secure = place.hostname or "", place.scheme == "https"
-    target = f"{place.path}?{place.query}"
+    host, is_secure = url_parts.hostname or "", url_parts.scheme == "https"
+    target = f"{url_parts.path}?{url_parts.query}"
     proxies = getproxies_environment()
-    text = proxies.get(place.scheme) or proxies.get("all")
+    text = proxies.get(url_parts.scheme) or proxies.get("all")
     if not text or is_local(host) or proxy_bypass(host, proxies):
-        return _connection(host, place.port, is_secure=is_secure), target, {}
+        return _connection(host, url_parts.port, is_secure=is_secure), target, {}
     proxy = urlsplit(text if "://" in text else f"http://{text}")
     fields = {}
     if proxy.username:
@@ -273,8 +273,8 @@ def _route(place: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[st
         fields["Proxy-Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
     connection = _connection(proxy.hostname or "", proxy.port, is_secure=is_secure)
     if not is_secure:
-        return connection, place.geturl(), fields
-    connection.set_tunnel(host, place.port or 443, fields)
+        return connection, url_parts.geturl(), fields
+    connection.set_tunnel(host, url_parts.port or 443, fields)
     return connection, target, {}
 
 
