@@ -151,7 +151,7 @@ class ConsistencyGuarantees:
 
     async def _policy_levels(self) -> list[Level]:
         """Return all consistency levels that folder policies set."""
-        table = self._policies.latest
+        table = self._policies.cached_table
         if table is None:
             table = await blocking.run(lambda: self._policies.table)
         texts = (policy.consistency for policy in table.all.values())

@@ -85,7 +85,7 @@ class Policies:
         return self._table.now()
 
     @property
-    def latest(self) -> PolicyTable | None:
+    def cached_table(self) -> PolicyTable | None:
         """The cached policies, or None if any has changed since the last read. Never blocks."""
         return self._table.now() if self._table.is_fresh else None
 
