@@ -58,7 +58,7 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]
 def remove_surplus_versions(repository: Repository) -> int:
     """Remove the surplus replaced versions of all paths and return their number. Blocking."""
     removed = 0
-    repository.policies.renew()
+    repository.policies.retry_unreadable()
     with repository.view() as view:
         found = _find_surplus_tombstones(repository, view)
         while batch := list(islice(found, BATCH)):

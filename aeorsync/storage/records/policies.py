@@ -104,7 +104,7 @@ class Policies:
         forms = (TreePath(form) for folder in folders for form in unicode_forms(folder))
         return any(name(_path(form)) in lost for form in forms)
 
-    def renew(self) -> None:
+    def retry_unreadable(self) -> None:
         """Retry unreadable records, whose content may since have arrived from a peer."""
         if self.unreadable:
             self._table.invalidate()
