@@ -52,7 +52,7 @@ def _active_links(
             if (link := key.public_link) is not None and not is_link_path_hidden(
                 key, caller.access
             ):
-                use = node.accounts.public_links.use(key.key_id)
+                use = node.accounts.public_links.total_usage(key.key_id)
                 if link_state(node, view, key, link, use) == "open":
                     yield TreePath(link.path), link.hand_in
 

@@ -229,7 +229,7 @@ def link_item(
     node: Node, base: str, record: KeyRecord, link: PublicLink, access: Access
 ) -> PublicLinkItem:
     """Return the listing item of a link for a caller with this access. Blocking."""
-    use = node.accounts.public_links.use(record.key_id)
+    use = node.accounts.public_links.total_usage(record.key_id)
     use += node.limits.link_usage.buffered_uses(record.key_id)
     secret = public_links.derive_link_secret(record.key_id, node.seal_secret)
     is_known = public_links.digest(secret) == link.secret_hash

@@ -105,7 +105,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     headers = call.headers()
     reject_unsupported_body(headers)
     await blocking.run(_refuse_early, link_visit)
-    before = await blocking.run(call.node.accounts.public_links.use, link_visit.key.key_id)
+    before = await blocking.run(call.node.accounts.public_links.total_usage, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_have_run():
         before = LinkUse()  # the recorded use already includes this file
     unfinished = call.node.limits.link_usage.unfinished_uploads

@@ -150,7 +150,7 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
     except BadRequestError:
         access = None  # without its rules, the link would expose everything
     is_counted = key.public_link.downloads is not None
-    return key, key.public_link, access, links.use(key.key_id) if is_counted else LinkUse()
+    return key, key.public_link, access, links.total_usage(key.key_id) if is_counted else LinkUse()
 
 
 def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:

@@ -144,7 +144,7 @@ class PublicLinks:
                 if record is not None and record.public_link == link:
                     yield record, link
 
-    def use(self, key_id: UUID) -> LinkUse:
+    def total_usage(self, key_id: UUID) -> LinkUse:
         """Return a link's total usage, as reported by all nodes so far."""
         return sum((use for _, use in self._uses.all(f"{key_id}-")), LinkUse())
 

@@ -127,7 +127,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     later(call, 2)
     ask(call, url)
     links = call.here.node.accounts.public_links
-    assert links.use(links.find(url.rpartition("/")[2]).key_id).downloads == 2
+    assert links.total_usage(links.find(url.rpartition("/")[2]).key_id).downloads == 2
 
 
 def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
