@@ -249,7 +249,7 @@ class Accounts:
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
             for name in idle:
                 keys.remove(name)
-            self.public_links.forget(keys.draft, idle)
+            self.public_links.remove_usage_records(keys.draft, idle)
             sessions = self.sessions.records.edit(keys.draft)
             ended = [name for name in expired_sessions if _is_expired(sessions.get(name), now_ms)]
             for name in ended:

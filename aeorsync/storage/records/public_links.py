@@ -164,7 +164,7 @@ class PublicLinks:
         """Count a use of a link in a commit of its own; see `count`."""
         return self._repository.commit(lambda draft: self.count(draft, record, node_id, use))
 
-    def forget(self, draft: Draft, names: Sequence[str]) -> None:
+    def remove_usage_records(self, draft: Draft, names: Sequence[str]) -> None:
         """Remove the usage records of deleted keys."""
         if not names:
             return
