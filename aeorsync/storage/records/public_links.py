@@ -105,7 +105,7 @@ class PublicLinks:
             return 0
         left, arrived = {one.source: one for one in moves}, {one.target: one for one in moves}
         keys, followed = self._keys.edit(draft), 0
-        for record, link in self._links(
+        for record, link in self._matching_links(
             keys, lambda path: path in arrived or _find_covering_move(left, path)
         ):
             move = _move_of(draft, link, left)
@@ -128,12 +128,12 @@ class PublicLinks:
         edits.
         """
         keys = self._keys.edit(draft)
-        for record, link in self._links(keys, lambda path: paths.is_inside(path, directory)):
+        for record, link in self._matching_links(keys, lambda path: paths.is_inside(path, directory)):
             path = TreePath(link.path)
             if path != directory and access.may(path, Op.DELETE) and link.thing_created != NO_ITEM:
                 _update_link(keys, record, link, thing_created=NO_ITEM)
 
-    def _links(
+    def _matching_links(
         self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
     ) -> Iterator[tuple[KeyRecord, PublicLink]]:
         """Yield the links whose paths match ``is_wanted``, unless the draft has changed them."""
