@@ -250,7 +250,7 @@ def _purge_states(
 
 
 def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> PurgingNode:  # noqa: FBT001
-    left = one.left.get(node_id)
+    left = one.remaining_work.get(node_id)
     is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
     return PurgingNode(
         node_id=node_id,

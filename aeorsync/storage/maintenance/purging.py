@@ -112,7 +112,7 @@ class PurgeWorker:
         is_done = True
         for purge in purges:
             found = self._find_remnants(purge, records)
-            was_done = purge.left.get(self._node) == ""
+            was_done = purge.remaining_work.get(self._node) == ""
             if found.past or found.deleted or found.records or has_missed:
                 self._remove_remnants(purge, found)
                 is_done = False
@@ -130,7 +130,7 @@ class PurgeWorker:
         nodes = {self._node, *(one.node_id for one in members if not one.is_removed)}
         with self._repository.view() as view:
             found = read_purges(self._repository, view)
-        return [one for one in found if any(one.left.get(node) != "" for node in nodes)]
+        return [one for one in found if any(one.remaining_work.get(node) != "" for node in nodes)]
 
     def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
         past: list[KeyedEntry] = []
@@ -214,7 +214,7 @@ class PurgeWorker:
             deferred = [
                 purge
                 for purge in due
-                if purge.left.get(self._node) != BYTES_DEFERRED
+                if purge.remaining_work.get(self._node) != BYTES_DEFERRED
                 or purge.said_ms[self._node] >= before
             ]
             for purge in deferred:
@@ -235,5 +235,5 @@ class PurgeWorker:
         return True
 
     def _report_status(self, purge: Purge, left: str) -> None:
-        if purge.left.get(self._node) != left:
+        if purge.remaining_work.get(self._node) != left:
             report_purge_status(self._repository, purge, left)

@@ -87,7 +87,7 @@ class Purge(msgspec.Struct, frozen=True):
     written: Version  # the record's version: who purged, when and on which node
     # The remaining work by node id; empty if the node is done. Nodes that have not reported are
     # absent.
-    left: Mapping[int, str]
+    remaining_work: Mapping[int, str]
     said_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
     current: PreservedVersions = None
 

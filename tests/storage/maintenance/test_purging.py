@@ -105,7 +105,7 @@ def past_of(node: Repository, path: str) -> list[str]:
 
 def left(node: Repository) -> list[dict[int, str]]:
     with node.view() as view:
-        return [dict(one.left) for one in read_purges(node, view)]
+        return [dict(one.remaining_work) for one in read_purges(node, view)]
 
 
 def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
