@@ -215,7 +215,7 @@ class PurgeWorker:
                 purge
                 for purge in due
                 if purge.remaining_work.get(self._node) != BYTES_DEFERRED
-                or purge.said_ms[self._node] >= before
+                or purge.reported_ms[self._node] >= before
             ]
             for purge in deferred:
                 self._report_status(purge, BYTES_DEFERRED)

@@ -88,7 +88,7 @@ class Purge(msgspec.Struct, frozen=True):
     # The remaining work by node id; empty if the node is done. Nodes that have not reported are
     # absent.
     remaining_work: Mapping[int, str]
-    said_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
+    reported_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
     current: PreservedVersions = None
 
 
