@@ -148,7 +148,7 @@ class PurgeWorker:
                     (key, entry), purge.seen, purge.current
                 ) or scope.is_filtered_out(key):
                     continue
-                if scope.is_untouched(key, entry):
+                if scope.is_undeleted_local_file(key, entry):
                     awaited = awaited if has_deletions else _AWAITING_DELETIONS
                 elif key.startswith(HISTORY_PREFIXES):
                     past.append((key, entry))

@@ -105,7 +105,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         path = path_in_fork(key) or from_key(key)
         return not (self.passes(path) or self._has_arrived(self.view.entry(to_key(path))))
 
-    def is_untouched(self, key: bytes, entry: Entry) -> bool:
+    def is_undeleted_local_file(self, key: bytes, entry: Entry) -> bool:
         """Whether a trace belongs to a local file that the purge has not deleted.
 
         Either the deletion has not replicated yet, or the purging node never had the file.
@@ -120,7 +120,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
     def applies_to(self, key: bytes, entry: Entry) -> bool:
         """Whether the purge removes the versions of a trace that its vector covers."""
-        return not (self.is_filtered_out(key) or self.is_untouched(key, entry))
+        return not (self.is_filtered_out(key) or self.is_undeleted_local_file(key, entry))
 
     def _is_present(self, key: bytes, entry: Entry) -> bool:
         """Whether a version of a trace is still in the current tree, and thus not old here."""
