@@ -111,7 +111,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         Either the deletion has not replicated yet, or the purging node never had the file.
         """
         if self.purge.current is not None:
-            return self._is_present(key, entry)
+            return self._is_in_current_tree(key, entry)
         present = self.view.entry(to_key(path_in_fork(key) or from_key(key)))
         if present is None or self._has_arrived(present):
             return False
@@ -122,7 +122,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         """Whether the purge removes the versions of a trace that its vector covers."""
         return not (self.is_filtered_out(key) or self.is_undeleted_local_file(key, entry))
 
-    def _is_present(self, key: bytes, entry: Entry) -> bool:
+    def _is_in_current_tree(self, key: bytes, entry: Entry) -> bool:
         """Whether a version of a trace is still in the current tree, and thus not old here."""
         present = None if key.startswith(HISTORY_PREFIXES) else self.view.entry(key)
         if present is None or find_late_deletions(present):
