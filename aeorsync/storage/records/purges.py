@@ -103,7 +103,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
     def is_filtered_out(self, key: bytes) -> bool:
         """Whether a peer connection filter excludes the path of a trace from the purge."""
         path = path_in_fork(key) or from_key(key)
-        return not (self.passes(path) or self._has_arrived(self.view.entry(to_key(path))))
+        return not (self.passes(path) or self._is_at_or_after_purge(self.view.entry(to_key(path))))
 
     def is_undeleted_local_file(self, key: bytes, entry: Entry) -> bool:
         """Whether a trace belongs to a local file that the purge has not deleted.
@@ -113,7 +113,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         if self.purge.current is not None:
             return self._is_in_current_tree(key, entry)
         present = self.view.entry(to_key(path_in_fork(key) or from_key(key)))
-        if present is None or self._has_arrived(present):
+        if present is None or self._is_at_or_after_purge(present):
             return False
         created = {one.created for one in present.versions if has_content(one)}
         return any(one.created in created for one in entry.versions)
@@ -129,7 +129,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
             return False
         return not {one.dot for one in present.versions}.isdisjoint(x.dot for x in entry.versions)
 
-    def _has_arrived(self, present: Entry | None) -> bool:
+    def _is_at_or_after_purge(self, present: Entry | None) -> bool:
         """Whether an entry is the purge's deletion, or was written after it."""
         written = self.purge.written
         if written.node == self.view.head.node:
