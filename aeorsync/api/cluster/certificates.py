@@ -92,7 +92,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
     if node_id not in await node.member.roster.members():
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000
-    shown = revocations.shown(node_id)
+    shown = revocations.last_presented_serial(node_id)
     # A key created after a revocation may have a creation time in the future.
     latest = (
         revocations.until(node_id) + 1 if shown is None else Serial.from_int(shown).key_created
@@ -105,7 +105,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
 
 def _state(node: Node, node_id: int, name: str | None) -> CertificateState:
     revocations = node.member.roster.revocations
-    shown = revocations.shown(node_id)
+    shown = revocations.last_presented_serial(node_id)
     return CertificateState(
         node_id=node_id,
         is_self=node_id == node.member.node_id,

@@ -91,7 +91,7 @@ class Roster:
 
         For ``at``, see `wire.headers.CALLER_URL_HEADER`.
         """
-        shown = self.revocations.shown(self.node_id)
+        shown = self.revocations.last_presented_serial(self.node_id)
         return remote.introduce(self.node_id, self._repository.epoch, at, shown)
 
     async def members(self) -> dict[int, Membership]:

@@ -60,7 +60,7 @@ class Revocations:
 
         self._repository.commit(operation, by).result()
 
-    def shown(self, node_id: int) -> int | None:
+    def last_presented_serial(self, node_id: int) -> int | None:
         """Return the serial of the certificate that a node last presented, or None."""
         return self._shown.get(node_id)
 
