@@ -38,7 +38,7 @@ class Revocations:
 
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
-        self._shown: dict[int, int] = {}
+        self._presented: dict[int, int] = {}
         self._known = RecordCache[Mapping[int, int]](repository, REVOCATIONS, self._read, {})
 
     def all(self) -> Mapping[int, int]:
@@ -62,11 +62,11 @@ class Revocations:
 
     def last_presented_serial(self, node_id: int) -> int | None:
         """Return the serial of the certificate that a node last presented, or None."""
-        return self._shown.get(node_id)
+        return self._presented.get(node_id)
 
     def revoked_at(self, node_id: int) -> int | None:
         """Return the time at which a node was blocked, or None if it is not blocked."""
-        serial = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
+        serial = self._presented.get(node_id, int(Serial(node_id, 0, 0)))
         return min((at for one, at in self.all().items() if revokes(one, serial)), default=None)
 
     def reject_if_revoked(self, node_id: int, presented: int | None) -> None:
@@ -76,10 +76,10 @@ class Revocations:
         it last presented. Raises `RevokedError` if that certificate was revoked.
         """
         if presented is None or Serial.from_int(presented).node_id != node_id:
-            presented = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
+            presented = self._presented.get(node_id, int(Serial(node_id, 0, 0)))
         else:
             # Open connections report the certificate with which they were established.
-            self._shown[node_id] = max(presented, self._shown.get(node_id, 0))
+            self._presented[node_id] = max(presented, self._presented.get(node_id, 0))
         if any(revokes(one, presented) for one in self.all()):
             error = RevokedError(
                 f"the certificate of node {node_id} was revoked, so no data is exchanged with "
