@@ -86,7 +86,7 @@ class Revocations:
                 "that node. To readmit the node, remove node.pem from its data folder, and "
                 "restart it with --tls auto"
             )
-            error.details["revoked_until"] = self._until(node_id)
+            error.details["revoked_until"] = self._latest_revoked_key_time(node_id)
             raise error
 
     def until(self, node_id: int) -> int:
@@ -94,11 +94,11 @@ class Revocations:
 
         The time is in the future if the revoking node's clock was ahead.
         """
-        known = self._until(node_id)
+        known = self._latest_revoked_key_time(node_id)
         is_own = node_id == self._repository.head.node
         return max(known, REVOKED_UNTIL.read(self._repository) or 0) if is_own else known
 
-    def _until(self, node_id: int) -> int:
+    def _latest_revoked_key_time(self, node_id: int) -> int:
         serials = map(Serial.from_int, self.all())
         return max((one.key_created for one in serials if one.node_id == node_id), default=0)
 
