@@ -88,7 +88,7 @@ class Roles:
         """Whether the roles can be returned from the cache."""
         return self._all.is_fresh
 
-    def of(self, node_id: int) -> Role:
+    def get_role(self, node_id: int) -> Role:
         """Return the role of a node."""
         return self.all().get(node_id, PLAIN)
 
@@ -99,7 +99,7 @@ class Roles:
     @property
     def own(self) -> Role:
         """The role of this node."""
-        return self.of(self._node_id)
+        return self.get_role(self._node_id)
 
     def refusal(self) -> str | None:
         """Return the reason why this node rejects client writes, or None if it accepts them."""

@@ -11,9 +11,9 @@ def test_role_change_keeps_omitted_fields_even_if_the_record_is_damaged(
     roles = node.placement.roles
     roles.change(8, {"replica_only": True}).result()
     lose_record(node, ROLES)
-    assert roles.of(8).replica_only
+    assert roles.get_role(8).replica_only
     roles.change(8, {"reject_local_writes": True}).result()
-    assert (roles.of(8).replica_only, roles.of(8).reject_local_writes) == (True, True)
+    assert (roles.get_role(8).replica_only, roles.get_role(8).reject_local_writes) == (True, True)
 
 
 def test_configured_roles_apply_before_they_are_written(node: Repository) -> None:
