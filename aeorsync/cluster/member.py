@@ -208,11 +208,11 @@ class Member:
         if not self.roles.is_fresh:
             await blocking.run(self.roles.all)
         await self.rejection.refresh_from_shared_store()
-        return self.rejection.reason or self.roles.refusal()
+        return self.rejection.reason or self.roles.write_rejection_reason()
 
     def write_rejection_reason_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
-        reason = self.rejection.reason or self.roles.refusal()
+        reason = self.rejection.reason or self.roles.write_rejection_reason()
         writers = () if reason else self._context.repository.policies.at(path).writers
         if not writers or has_writer(writers, self.roster.departed_ids() | self.roles.leaving()):
             return reason

@@ -101,7 +101,7 @@ class Roles:
         """The role of this node."""
         return self.get_role(self._node_id)
 
-    def refusal(self) -> str | None:
+    def write_rejection_reason(self) -> str | None:
         """Return the reason why this node rejects client writes, or None if it accepts them."""
         role = self.own
         if role.leaving:

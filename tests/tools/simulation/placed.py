@@ -103,7 +103,7 @@ class PlacedNode(Node):
         self, operation: Callable[[Draft], object], seen: Claims | None = None
     ) -> Callable[[Draft], object]:
         """See `Node`; a node that is leaving takes nothing from clients."""
-        if refusal := self.placement.roles.refusal():
+        if refusal := self.placement.roles.write_rejection_reason():
             raise ReadOnlyError(refusal)
         return Node.write(self, operation, seen)
 
