@@ -127,14 +127,14 @@ class Roles:
         """
 
         def operation(draft: Draft) -> None:
-            given = self._at(draft, _path(node_id, is_given=True))
+            given = self._read_settings_at(draft, _path(node_id, is_given=True))
             for field in settings:
                 if getattr(given, field) is not None:
                     raise ConflictError(
                         f"node {node_id} was started with --{field.replace('_', '-')}, which "
                         "takes precedence; change it there. Nothing was changed"
                     )
-            old = self._at(draft, _path(node_id))
+            old = self._read_settings_at(draft, _path(node_id))
             self._put(draft, _path(node_id), msgspec.structs.replace(old, **settings))
 
         return self._repository.commit(operation, by)
@@ -144,12 +144,12 @@ class Roles:
 
         def operation(draft: Draft) -> None:
             path = _path(self._node_id, is_given=True)
-            if self._at(draft, path) != self._given:
+            if self._read_settings_at(draft, path) != self._given:
                 self._put(draft, path, self._given)
 
         self._repository.commit(operation).result()
 
-    def _at(self, draft: Draft, path: TreePath) -> RoleSettings:
+    def _read_settings_at(self, draft: Draft, path: TreePath) -> RoleSettings:
         return self._read(draft.live(path)) or NO_ROLE_SETTINGS
 
     def _put(self, draft: Draft, path: TreePath, settings: RoleSettings) -> None:
