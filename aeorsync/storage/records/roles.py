@@ -71,12 +71,12 @@ class Roles:
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
         self._node_id = repository.head.node
-        self._given = NO_ROLE_SETTINGS
+        self._own_settings = NO_ROLE_SETTINGS
         self._all = RecordCache[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
     def apply_settings(self, settings: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
-        self._given = settings
+        self._own_settings = settings
         self._all.invalidate()
 
     def all(self) -> Mapping[int, Role]:
@@ -144,8 +144,8 @@ class Roles:
 
         def operation(draft: Draft) -> None:
             path = _path(self._node_id, is_given=True)
-            if self._read_settings_at(draft, path) != self._given:
-                self._put(draft, path, self._given)
+            if self._read_settings_at(draft, path) != self._own_settings:
+                self._put(draft, path, self._own_settings)
 
         self._repository.commit(operation).result()
 
@@ -163,7 +163,7 @@ class Roles:
                 file = _FILE.match(name(child.path))
                 if file and (read := self._read(child.sight)):
                     (given if file[2] else from_cluster)[int(file[1])] = read
-        given[self._node_id] = self._given  # applies even before the record is written
+        given[self._node_id] = self._own_settings  # applies even before the record is written
         nodes = sorted(from_cluster.keys() | given.keys())
         roles = {
             node: _compute_effective_role(from_cluster.get(node), given.get(node))
