@@ -298,7 +298,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
 async def show_stats(call: Call) -> Json[ClusterStats]:
     """Return replication totals."""
     peers = await peer_states(call.node)
-    sums = (await blocking.run(call.node.sync_stats.history.sums)).values()
+    sums = (await blocking.run(call.node.sync_stats.history.totals)).values()
     size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
     speed = size * 1000 / took_ms if took_ms else 0.0
     reply = ClusterStats(
@@ -318,7 +318,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 @routes.add("GET", f"{_CLUSTER}/nodes")
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """List the peer connections, sorted by name."""
-    sums = await blocking.run(call.node.sync_stats.history.sums)
+    sums = await blocking.run(call.node.sync_stats.history.totals)
     found = [_to_cluster_node(peer, sums) for peer in await peer_states(call.node)]
     return json_response(
         ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id)))

@@ -212,7 +212,7 @@ async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
     """Return the status of the peer connections."""
     node, peers = call.node, await peer_states(call.node)
     names = await blocking.run(node.member.node_names)
-    sums = await blocking.run(node.sync_stats.history.sums)
+    sums = await blocking.run(node.sync_stats.history.totals)
     written = await blocking.run(_last_written, node.repository)
     own = node.member.node_id
     return ClusterConnections(

@@ -208,7 +208,7 @@ class SyncHistory:
             lambda db: [CycleRow(*row) for row in db.execute(query, values)], []
         )
 
-    def sums(self) -> dict[tuple[int, str], CycleSums]:
+    def totals(self) -> dict[tuple[int, str], CycleSums]:
         """Return the sums by node id of the peer and direction."""
 
         def work(db: sqlite3.Connection) -> dict[tuple[int, str], CycleSums]:
