@@ -132,21 +132,21 @@ class SyncHistory:
         self._is_silent = False
         self._db = self._open()
         is_pruned = self._try_transaction(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
-        self._tidy_at = now_ms + (_DAY_MS if is_pruned else 0)
+        self._prune_at = now_ms + (_DAY_MS if is_pruned else 0)
 
     def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
         """Record the start of a cycle. Return its row id for `end`, or 0 if the write failed."""
 
         def work(db: sqlite3.Connection) -> int:
-            if now_ms >= self._tidy_at:
-                self._tidy_at = now_ms + (_DAY_MS if _prune_rows(db, now_ms) else 0)
+            if now_ms >= self._prune_at:
+                self._prune_at = now_ms + (_DAY_MS if _prune_rows(db, now_ms) else 0)
             cursor = db.execute(
                 "INSERT INTO cycles (peer, address, direction, started_at) VALUES (?, ?, ?, ?)",
                 (peer, address, direction, now_ms),
             )
             row = cursor.lastrowid or 0
             if row % _PRUNE_EVERY_ROWS == 0:
-                self._tidy_at = now_ms
+                self._prune_at = now_ms
             return row
 
         return self._try_transaction(work, 0)
