@@ -79,12 +79,12 @@ class Bucket:
     def __init__(self, objects: ObjectStore) -> None:
         self._objects = objects
         self._pause = threading.Event()  # never set; used only to sleep
-        self._places = threading.BoundedSemaphore(_MOST)
+        self._slots = threading.BoundedSemaphore(_MOST)
 
     @contextmanager
     def _request_slot(self) -> Iterator[None]:
         with waiting_for_remote():
-            if not self._places.acquire(timeout=_PATIENCE_S):
+            if not self._slots.acquire(timeout=_PATIENCE_S):
                 busy = UnavailableError(
                     "too many requests are waiting for the bucket; nothing was changed"
                 )
@@ -97,7 +97,7 @@ class Bucket:
                     raise
                 raise translate_bucket_error(error) from error
             finally:
-                self._places.release()
+                self._slots.release()
 
     def put(self, name: str, body: bytes | bytearray) -> None:
         """Store an object durably.
