@@ -107,11 +107,11 @@ class Bucket:
         """
         with self._request_slot():
             if isinstance(self._objects, S3Store):
-                self._send(self._objects, name, body)
+                self._put_with_retries(self._objects, name, body)
             else:
                 obstore.put(self._objects, name, body, use_multipart=False)
 
-    def _send(self, objects: S3Store, name: str, body: bytes | bytearray) -> None:
+    def _put_with_retries(self, objects: S3Store, name: str, body: bytes | bytearray) -> None:
         """Upload an object, retrying if the server is temporarily busy."""
         for pause_s in (*_PAUSES_S, None):
             try:
