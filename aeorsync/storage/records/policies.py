@@ -133,7 +133,7 @@ class Policies:
                     "changed. Set the policy on another node, or remove it first"
                 )
             new = msgspec.structs.replace(old or Policy(folder=stated), **values)
-            check_writer_policies(_table_of(draft.view, [*table.configured.values(), new]))
+            check_writer_policies(_build_table(draft.view, [*table.configured.values(), new]))
             self._put(draft, new)
             return new
 
@@ -181,14 +181,14 @@ class Policies:
                 found[record] = policy
         self._last, self.unreadable = found, tuple(unreadable)
         with self._repository.view() as view:
-            return _table_of(view, found.values())
+            return _build_table(view, found.values())
 
     def _read(self, visible: VisibleVersions) -> Policy | None:
         """Return the policy in a record; None if it cannot be read."""
         return read_record(self._repository, visible.winner.content, parse_policy)
 
 
-def _table_of(view: View, policies: Collection[Policy]) -> PolicyTable:
+def _build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
     folders = {policy.folder for policy in policies} - {ROOT}
     private = (
         one for one in folders if any(has_store(view, form) for form in unicode_spellings(one))
