@@ -217,13 +217,13 @@ def parse_policy(data: bytes) -> Policy:
         if conflicts in NEWEST_ALIASES
         else "keep",
         writers=record.writers,
-        copies=None if record.copies is None else _known_copies(record.copies),
+        copies=None if record.copies is None else _copies_or_all(record.copies),
         zones=None if record.zones is None else parse_zones(record.zones),
         keep_versions=record.keep_versions,
     )
 
 
-def _known_copies(values: int | str) -> Copies:
+def _copies_or_all(values: int | str) -> Copies:
     """Parse a record's number of copies. An unknown value means all nodes."""
     try:
         return parse_copies(str(values))
