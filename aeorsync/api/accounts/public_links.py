@@ -26,7 +26,7 @@ from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import blocking, passwords
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, is_shared_item
+from aeorsync.storage.records.public_links import LinkUsage, is_shared_item
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
@@ -252,7 +252,7 @@ def link_item(
 
 
 def link_state(
-    node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse
+    node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUsage
 ) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
     is_used_up = link.downloads is not None and use.downloads >= link.downloads

@@ -56,7 +56,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, check_link_limits, is_shared_item
+from aeorsync.storage.records.public_links import LinkUsage, check_link_limits, is_shared_item
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
@@ -107,7 +107,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     await blocking.run(_refuse_early, link_visit)
     before = await blocking.run(call.node.accounts.public_links.total_usage, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_have_run():
-        before = LinkUse()  # the recorded use already includes this file
+        before = LinkUsage()  # the recorded use already includes this file
     unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
@@ -149,7 +149,7 @@ class _Body(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
     def __init__(
-        self, link_visit: Visit, headers: Headers, before: LinkUse, meter: UploadMeter
+        self, link_visit: Visit, headers: Headers, before: LinkUsage, meter: UploadMeter
     ) -> None:
         self._link, self._before, self._meter = link_visit.link, before, meter
         super().__init__(link_visit.call, headers)
@@ -161,7 +161,7 @@ class _Body(UploadBody):
 
     def _check_max_size(self) -> None:
         super()._check_max_size()
-        check_link_limits(self._link, self._before + LinkUse(handed_in=1, size=self._size))
+        check_link_limits(self._link, self._before + LinkUsage(handed_in=1, size=self._size))
 
 
 class _AddFile:
@@ -190,7 +190,7 @@ class _AddFile:
         file = self._file()
         put_file(draft, path, file)
         node, size = link_visit.call.node, file.content.size
-        use = LinkUse(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
+        use = LinkUsage(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
         node.accounts.public_links.count(draft, link_visit.key, node.member.node_id, use)
         return size
 

@@ -38,7 +38,7 @@ from aeorsync.core.auth.public_links import SECRET_PATTERN, PublicLink
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, EndedError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.public_links import LinkUse
+from aeorsync.storage.records.public_links import LinkUsage
 
 HOME: Final = "/s/"
 AUTH_HEADERS: Final = (
@@ -138,7 +138,7 @@ async def authenticate_visit(call: Call) -> Visit:
     return visit
 
 
-def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUse] | None:
+def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUsage] | None:
     if not node.sharing.is_enabled or not SECRET_PATTERN.match(secret):
         return None
     links = node.accounts.public_links
@@ -150,12 +150,12 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
     except BadRequestError:
         access = None  # without its rules, the link would expose everything
     is_counted = key.public_link.downloads is not None
-    return key, key.public_link, access, links.total_usage(key.key_id) if is_counted else LinkUse()
+    return key, key.public_link, access, links.total_usage(key.key_id) if is_counted else LinkUsage()
 
 
 def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
     with node.repository.view() as view:
-        return link_state(node, view, key, link, LinkUse()) != "open"
+        return link_state(node, view, key, link, LinkUsage()) != "open"
 
 
 def _is_paid(visit: Visit) -> bool:
@@ -199,7 +199,7 @@ async def count_download(visit: Visit) -> None:
     if visit.is_paid:
         return
     node, key = visit.call.node, visit.key
-    use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
+    use, note = LinkUsage(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
     if visit.link.downloads is not None:
         await blocking.await_result(note(key, use))
     elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), note):

@@ -16,12 +16,12 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.public_links import LinkUse
+from aeorsync.storage.records.public_links import LinkUsage
 
 _FLUSH_INTERVAL_S: Final = 1.0
 _log = get_logger(__name__)
 
-UsageWriter = Callable[[KeyRecord, LinkUse], "Future[None]"]
+UsageWriter = Callable[[KeyRecord, LinkUsage], "Future[None]"]
 """Stores the usage counts of a link in a commit."""
 
 
@@ -30,13 +30,13 @@ class LinkUsageBuffer:
 
     def __init__(self) -> None:
         """Start with an empty buffer."""
-        self._buffered: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
+        self._buffered: dict[UUID, tuple[KeyRecord, LinkUsage]] = {}
         self._written: dict[UUID, float] = {}
         self._has_buffered = asyncio.Event()
         self._is_failing = False
         self.unfinished_uploads = UnfinishedUploads()
 
-    async def count(self, key: KeyRecord, use: LinkUse, now: float, write: UsageWriter) -> bool:
+    async def count(self, key: KeyRecord, use: LinkUsage, now: float, write: UsageWriter) -> bool:
         """Count a use of a link. Return whether it is the link's first use in this second.
 
         Args:
@@ -52,7 +52,7 @@ class LinkUsageBuffer:
             name: at for name, at in self._written.items() if now - at < _FLUSH_INTERVAL_S
         }
         self._written[key.key_id] = now
-        _, before = self._buffered.pop(key.key_id, (key, LinkUse()))
+        _, before = self._buffered.pop(key.key_id, (key, LinkUsage()))
         await self._write(key, before + use, write)
         return True
 
@@ -70,7 +70,7 @@ class LinkUsageBuffer:
             if due := self._buffered.pop(key_id, None):
                 await self._write(*due, write)
 
-    async def _write(self, key: KeyRecord, use: LinkUse, write: UsageWriter) -> None:
+    async def _write(self, key: KeyRecord, use: LinkUsage, write: UsageWriter) -> None:
         try:
             await blocking.await_result(write(key, use))
         except AeorError as error:  # a node that cannot write still serves its files
@@ -84,11 +84,11 @@ class LinkUsageBuffer:
         else:
             self._is_failing = False
 
-    def _buffer(self, key: KeyRecord, use: LinkUse) -> None:
+    def _buffer(self, key: KeyRecord, use: LinkUsage) -> None:
         self._buffered[key.key_id] = key, self.buffered_uses(key.key_id) + use
         self._has_buffered.set()
 
-    def buffered_uses(self, key_id: UUID) -> LinkUse:
+    def buffered_uses(self, key_id: UUID) -> LinkUsage:
         """Return the uses of a link that are still to be written. Safe from any thread."""
         found = self._buffered.get(key_id)
-        return LinkUse() if found is None else found[1]
+        return LinkUsage() if found is None else found[1]

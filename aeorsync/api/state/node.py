@@ -34,7 +34,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search.service import SearchService
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.public_links import LinkUse
+from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.wire.peers import JoiningReply, JoiningRequest
@@ -182,7 +182,7 @@ class Node:
         """The fingerprint that identifies the cluster: the same on all nodes, and no secret."""
         return self.signing_key.fingerprint
 
-    def record_link_use(self, key: KeyRecord, use: LinkUse) -> "Future[None]":
+    def record_link_use(self, key: KeyRecord, use: LinkUsage) -> "Future[None]":
         """Count uses of a public link at this node, in a commit of their own."""
         return self.accounts.public_links.note(key, self.member.node_id, use)
 

@@ -34,7 +34,7 @@ from aeorsync.storage.tree.views import View
 _MAX_RECORD: Final = 1024
 
 
-class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
+class LinkUsage(msgspec.Struct, frozen=True, kw_only=True):
     """Usage counters of a public link."""
 
     downloads: int = 0
@@ -43,8 +43,8 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
     folders: int = 0
     last_used_at: int = 0  # time of last use, in ms since the Unix epoch; 0 if unused
 
-    def __add__(self, other: "LinkUse") -> "LinkUse":
-        return LinkUse(
+    def __add__(self, other: "LinkUsage") -> "LinkUsage":
+        return LinkUsage(
             downloads=self.downloads + other.downloads,
             handed_in=self.handed_in + other.handed_in,
             size=self.size + other.size,
@@ -65,13 +65,13 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self)
 
 
-def _merge_link_counters(versions: Sequence[LinkUse]) -> LinkUse:
+def _merge_link_counters(versions: Sequence[LinkUsage]) -> LinkUsage:
     """Merge counters by maximum, because a copied database continues from the original."""
-    fields = LinkUse.__struct_fields__
-    return LinkUse(**{field: max(getattr(one, field) for one in versions) for field in fields})
+    fields = LinkUsage.__struct_fields__
+    return LinkUsage(**{field: max(getattr(one, field) for one in versions) for field in fields})
 
 
-_USES: Final = RecordSchema("link-uses", LinkUse.from_json, _merge_link_counters, _MAX_RECORD)
+_USES: Final = RecordSchema("link-uses", LinkUsage.from_json, _merge_link_counters, _MAX_RECORD)
 
 
 class PublicLinks:
@@ -144,11 +144,11 @@ class PublicLinks:
                 if record is not None and record.public_link == link:
                     yield record, link
 
-    def total_usage(self, key_id: UUID) -> LinkUse:
+    def total_usage(self, key_id: UUID) -> LinkUsage:
         """Return a link's total usage, as reported by all nodes so far."""
-        return sum((use for _, use in self._uses.all(f"{key_id}-")), LinkUse())
+        return sum((use for _, use in self._uses.all(f"{key_id}-")), LinkUsage())
 
-    def count(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUse) -> None:
+    def count(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUsage) -> None:
         """Count a use of a link on this node, in the commit of a draft.
 
         Raises `EndedError` if the link has reached its download limit, and `TooLargeError` if it
@@ -158,9 +158,9 @@ class PublicLinks:
         if link is not None:
             check_link_limits(link, sum(uses.all(f"{record.key_id}-"), use))
         name = f"{record.key_id}-{node_id}"
-        uses.put(name, (uses.get(name) or LinkUse()) + use)
+        uses.put(name, (uses.get(name) or LinkUsage()) + use)
 
-    def note(self, record: KeyRecord, node_id: int, use: LinkUse) -> "Future[None]":
+    def note(self, record: KeyRecord, node_id: int, use: LinkUsage) -> "Future[None]":
         """Count a use of a link in a commit of its own; see `count`."""
         return self._repository.commit(lambda draft: self.count(draft, record, node_id, use))
 
@@ -216,7 +216,7 @@ def _update_link(
     keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
 
 
-def check_link_limits(link: PublicLink, use: LinkUse) -> None:
+def check_link_limits(link: PublicLink, use: LinkUsage) -> None:
     """Reject a use that exceeds the limits of a link.
 
     ``use`` is the total usage, including the current request. Raises `EndedError` if the download

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import FullError
-from aeorsync.storage.records.public_links import LinkUse, PublicLinks
+from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import JSON, PAGE, Make, ask, newest
@@ -74,7 +74,7 @@ def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, shar
     links = call.here.node.accounts.public_links
     key = links.find(made["url"].rpartition("/")[2])
     assert key is not None
-    links.note(key, 99, LinkUse(downloads=2)).result(30)
+    links.note(key, 99, LinkUsage(downloads=2)).result(30)
     assert ask(call, made["url"]).status_code == 200
     assert ask(call, made["url"]).status_code == 410
 
@@ -138,7 +138,7 @@ def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
 
     async def story() -> None:
         for now in (0.0, 10.0):
-            await tally.count(key, LinkUse(), now, full)
+            await tally.count(key, LinkUsage(), now, full)
             await tally.flush(full)
             await tally.flush(lambda *_: written)
 

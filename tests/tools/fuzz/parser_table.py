@@ -88,7 +88,7 @@ from aeorsync.search.words import parse_query
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
-from aeorsync.storage.records.public_links import LinkUse
+from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.records.roles import parse_role
 from aeorsync.storage.snapshots import snapshots as version_names
 from aeorsync.storage.store.base import StoredChunk
@@ -1080,8 +1080,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "use of a public link",
-        LinkUse.from_json,
-        [LinkUse(downloads=3, handed_in=1, size=9, last_used_at=2).to_json()],
+        LinkUsage.from_json,
+        [LinkUsage(downloads=3, handed_in=1, size=9, last_used_at=2).to_json()],
         ("storage.records.public_links:LinkUse.from_json",),
         to_json,
     ),
