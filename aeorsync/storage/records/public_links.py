@@ -108,7 +108,7 @@ class PublicLinks:
         for record, link in self._matching_links(
             keys, lambda path: path in arrived or _find_covering_move(left, path)
         ):
-            move = _move_of(draft, link, left)
+            move = _find_link_move(draft, link, left)
             if move is not None and _is_followed(move) and record.is_usable(draft.now_ms):
                 # If the new path is too long for a rule, the link keeps its old path.
                 with suppress(BadRequestError):
@@ -179,7 +179,7 @@ def _find_covering_move(moves: Mapping[TreePath, Move], path: TreePath) -> Move 
     return next((moves[one] for one in (path, *paths.ancestors(path)) if one in moves), None)
 
 
-def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> Move | None:
+def _find_link_move(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> Move | None:
     """Return the move of a link's target; None if it did not move or was already gone."""
     path = TreePath(link.path)
     move = _find_covering_move(moves, path)
