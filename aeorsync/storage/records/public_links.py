@@ -109,7 +109,7 @@ class PublicLinks:
             keys, lambda path: path in arrived or _find_covering_move(left, path)
         ):
             move = _find_link_move(draft, link, left)
-            if move is not None and _is_followed(move) and record.is_usable(draft.now_ms):
+            if move is not None and _should_follow_move(move) and record.is_usable(draft.now_ms):
                 # If the new path is too long for a rule, the link keeps its old path.
                 with suppress(BadRequestError):
                     created = move.target_created
@@ -191,7 +191,7 @@ def _find_link_move(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Mov
     return Move(path, target, 0, 0) if is_bare else None
 
 
-def _is_followed(move: Move) -> bool:
+def _should_follow_move(move: Move) -> bool:
     """Whether a move is a rename, and neither a deletion nor a step of a save."""
     source, target = move.source, move.target
     if move.is_save or (move.is_file and temporary_names.is_move_to_temporary(source, target)):
