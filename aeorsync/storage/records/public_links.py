@@ -115,7 +115,7 @@ class PublicLinks:
                     created = move.target_created
                     _update_link(keys, record, link, path=move.target, thing_created=created)
                     followed += 1
-            elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(
+            elif (arrival := arrived.get(TreePath(link.path))) and _is_identity_collision(
                 draft, link, arrival
             ):
                 _update_link(keys, record, link, thing_created=NO_ITEM)
@@ -199,7 +199,7 @@ def _should_follow_move(move: Move) -> bool:
     return temporary_names.is_in_trash(source) or not temporary_names.is_in_trash(target)
 
 
-def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
+def _is_identity_collision(draft: Draft, link: PublicLink, move: Move) -> bool:
     """Whether a different item with the shared item's identity was moved to a link's path.
 
     All files of one commit have the same identity. `identity.plan_move` distinguishes them only
