@@ -57,7 +57,7 @@ from aeorsync.core.paths import ROOT, TreePath, fold_case, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.public_links import is_withheld
+from aeorsync.storage.records.public_links import is_hidden_from_link
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
@@ -148,7 +148,7 @@ class _Plan:
             below = below if is_folder else key + b"\0"
             if path.startswith(HIDDEN_PREFIX) or not self._shows(path, is_folder=is_folder):
                 continue
-            if self.shared is not None and is_withheld(self.view, self.shared, path, version):
+            if self.shared is not None and is_hidden_from_link(self.view, self.shared, path, version):
                 continue
             inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
             self._take_entry(inner + "/" * is_folder, path, data, version)

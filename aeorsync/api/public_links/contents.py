@@ -36,7 +36,7 @@ from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import AeorError, DeniedError, NotFoundError, TooLargeError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.blocking import raise_if_cancelled
-from aeorsync.storage.records.public_links import is_withheld
+from aeorsync.storage.records.public_links import is_hidden_from_link
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS, format_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
@@ -174,7 +174,7 @@ def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEnt
 
 
 def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None) -> bool:
-    return path.startswith(HIDDEN_PREFIX) or is_withheld(view, visit.link.path, path, version)
+    return path.startswith(HIDDEN_PREFIX) or is_hidden_from_link(view, visit.link.path, path, version)
 
 
 def _visible_item(

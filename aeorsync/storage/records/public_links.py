@@ -234,7 +234,7 @@ def check_link_limits(link: PublicLink, use: LinkUsage) -> None:
         raise TooLargeError("this link accepts no more files; contact the person who sent it")
 
 
-def is_withheld(view: View, shared: str, path: TreePath, version: Version | None) -> bool:
+def is_hidden_from_link(view: View, shared: str, path: TreePath, version: Version | None) -> bool:
     """Whether a link to ``shared`` hides a path. Private folders and trash are hidden.
 
     ``version`` is None for a directory without an entry.
