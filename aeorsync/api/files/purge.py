@@ -25,7 +25,7 @@ from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.purges import (
     Purge,
     changed_since,
-    mark_of,
+    vector_digest,
     purge_and_record,
     read_purges,
 )
@@ -168,7 +168,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     earlier = await blocking.run(_unpurged_earlier_paths, call.node, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
-    if request.seen not in {None, mark_of(found.seen)}:
+    if request.seen not in {None, vector_digest(found.seen)}:
         raise changed_since(path)
     name = randomness.token_hex(8)
     operation = partial(
@@ -214,7 +214,7 @@ def _build_purge_reply(
         contents=found.contents,
         snapshots=found.snapshots,
         copies=found.copies,
-        seen=mark_of(found.seen),
+        seen=vector_digest(found.seen),
         earlier_paths=earlier,
         conflicts=found.conflicts,
     )

@@ -176,7 +176,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     return sorted(found, key=lambda one: (-one.written.stamp, one.id))
 
 
-def mark_of(seen: Knowledge) -> str:
+def vector_digest(seen: Knowledge) -> str:
     """Return a short digest that changes whenever ``seen`` changes."""
     return content_hash(msgspec.msgpack.encode(sorted(seen.items()))).hex()[:_DIGITS]
 
