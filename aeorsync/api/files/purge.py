@@ -24,7 +24,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.purges import (
     Purge,
-    changed_since,
+    changed_since_preview_error,
     vector_digest,
     purge_and_record,
     read_purges,
@@ -169,7 +169,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
     if request.seen not in {None, vector_digest(found.seen)}:
-        raise changed_since(path)
+        raise changed_since_preview_error(path)
     name = randomness.token_hex(8)
     operation = partial(
         purge_and_record,

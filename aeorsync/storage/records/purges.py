@@ -204,7 +204,7 @@ def purge_and_record(
         known, current = purge_old_versions(draft, path, seen, in_snapshots)
         record = _OldVersions(tuple(sorted(known.items())), frozenset(current))
     if is_exact and known != seen:
-        raise changed_since(path)
+        raise changed_since_preview_error(path)
     data = msgspec.msgpack.encode(record, order="deterministic")
     if len(data) > _MAX_RECORD:
         raise TooLargeError(f"{path} has too many files; nothing was removed. Purge it in parts")
@@ -214,7 +214,7 @@ def purge_and_record(
     put_file(draft, record_path, FileState(content, "application/msgpack"), has_folder=True)
 
 
-def changed_since(path: TreePath) -> PreconditionError:
+def changed_since_preview_error(path: TreePath) -> PreconditionError:
     """Return the error for a path that has changed since its purge was previewed."""
     return PreconditionError(
         f"{path} was changed since the preview; nothing was removed: preview the purge again"
