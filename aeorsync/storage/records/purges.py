@@ -233,7 +233,7 @@ def report_purge_status(repository: PlainRepository, one: Purge, text: str) -> N
     _OWN_STATUS_VERSIONS.at(one.id).write(repository, repository.commit(operation).result().id)
 
 
-def purges_of(
+def purges_covering(
     purges: Sequence[Purge], key: bytes, entry: Entry, view: View | None = None
 ) -> list[Purge]:
     """Return the purges that cover a version of an entry.
@@ -256,7 +256,7 @@ def without_purged(
     purges: Sequence[Purge], key: bytes, entry: Entry, view: View | None = None
 ) -> Entry | None:
     """Return an entry without its purged versions, or None if no version remains."""
-    for one in purges_of(purges, key, entry, view):
+    for one in purges_covering(purges, key, entry, view):
         rest = (
             each
             for each in entry.versions

@@ -31,7 +31,7 @@ from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.records.purges import (
     Purge,
-    purges_of,
+    purges_covering,
     read_purges,
     report_purge_status,
     without_purged,
@@ -121,7 +121,7 @@ class _Import:
                 skipped += sum(not self._should_import(key) for key, _ in items)
                 self._check_stamps(items)
                 for item in items:
-                    self.affected_purges |= {one.id: one for one in purges_of(self.purges, *item)}
+                    self.affected_purges |= {one.id: one for one in purges_covering(self.purges, *item)}
             elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
                 raise BadRequestError(
                     "the contents of the file do not match the counts in its last frame"
