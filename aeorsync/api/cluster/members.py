@@ -29,7 +29,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.members import Members, Membership
 from aeorsync.storage.records.node_metadata import NodeMetadata
-from aeorsync.storage.records.roles import PLAIN, Role
+from aeorsync.storage.records.roles import DEFAULT_ROLE, Role
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 
 routes = Routes()
@@ -198,7 +198,7 @@ def _state(
     node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
-    facts, role = reports.facts.get(member.node_id), reports.roles.get(member.node_id, PLAIN)
+    facts, role = reports.facts.get(member.node_id), reports.roles.get(member.node_id, DEFAULT_ROLE)
     progress = reports.progress.get(member.node_id)
     return MemberState(
         node_id=member.node_id,

@@ -48,7 +48,7 @@ from aeorsync.core.write_permissions import (
     intersect_filters,
     writable_filter,
 )
-from aeorsync.storage.records.roles import PLAIN, Role
+from aeorsync.storage.records.roles import DEFAULT_ROLE, Role
 from aeorsync.wire.limits import MAX_FILTERS
 
 _FINGERPRINT_DIGITS = 16
@@ -151,7 +151,7 @@ class WriteRights:
 
     def writable_paths(self, node_id: int) -> Filters:
         """Return where a node may write."""
-        if self._roles().get(node_id, PLAIN).replica_only:
+        if self._roles().get(node_id, DEFAULT_ROLE).replica_only:
             return NOTHING
         return _writable(self._policies(), node_id)
 

@@ -61,7 +61,7 @@ class Role(msgspec.Struct, frozen=True):
     given: tuple[str, ...] = ()  # names of the fields set by the node's own settings
 
 
-PLAIN: Final = Role()
+DEFAULT_ROLE: Final = Role()
 """The default role of a node."""
 
 
@@ -90,7 +90,7 @@ class Roles:
 
     def get_role(self, node_id: int) -> Role:
         """Return the role of a node."""
-        return self.all().get(node_id, PLAIN)
+        return self.all().get(node_id, DEFAULT_ROLE)
 
     def leaving(self) -> frozenset[int]:
         """Return the nodes that are about to leave the cluster."""
@@ -169,7 +169,7 @@ class Roles:
             node: _compute_effective_role(from_cluster.get(node), given.get(node))
             for node in nodes
         }
-        return {node: role for node, role in roles.items() if role != PLAIN}
+        return {node: role for node, role in roles.items() if role != DEFAULT_ROLE}
 
     def _read(self, visible: VisibleVersions | None) -> RoleSettings | None:
         """Return the settings in a record, or None if it is missing or unreadable.
