@@ -29,13 +29,13 @@ from aeorsync.storage.records.sync_history import (
     MAX_LIMIT,
     STATUSES,
     CycleRow,
-    CycleSums,
+    CycleTotals,
 )
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 
 _PORTS: Final = {"http": 80, "https": 443}
 _ROWS: Final = 50
-_NO_SUMS: Final = CycleSums()
+_NO_SUMS: Final = CycleTotals()
 _background_cycles: Final[set[asyncio.Task[TriggerReport]]] = set()
 """Cycles that were triggered in the background."""
 
@@ -325,7 +325,7 @@ async def list_nodes(call: Call) -> Json[ClusterNodes]:
     )
 
 
-def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
+def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleTotals]) -> ClusterNode:
     url, status = urlsplit(peer.address), _status(peer)
     problem = peer.sync_status.last_error if peer.state == "active" else peer.reason
     pushed = sums.get((peer.node_id, "push"), _NO_SUMS)

@@ -53,7 +53,7 @@ from aeorsync.errors import (
     UnauthorizedError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.sync_history import CycleSums
+from aeorsync.storage.records.sync_history import CycleTotals
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.dates import format_date
 from aeorsync.wire.peers import JoiningRequest, PeerSettings
@@ -224,12 +224,12 @@ async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
 
 def _connection(
     peer: PeerState,
-    sums: Mapping[tuple[int, str], CycleSums],
+    sums: Mapping[tuple[int, str], CycleTotals],
     written: Mapping[int, int],
 ) -> ClusterConnection:
     subscriptions = to_subscriptions(peer.sync_paths, peer.direction)
     sent, received = (
-        sums.get((peer.node_id, direction), CycleSums()) for direction in ("push", "pull")
+        sums.get((peer.node_id, direction), CycleTotals()) for direction in ("push", "pull")
     )
     return ClusterConnection(
         replicateByDefault=subscriptions is None,

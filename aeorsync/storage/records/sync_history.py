@@ -109,7 +109,7 @@ class CycleRow(msgspec.Struct, frozen=True):
     error: str | None
 
 
-class CycleSums(msgspec.Struct, frozen=True):
+class CycleTotals(msgspec.Struct, frozen=True):
     """Totals of the cycles that did not fail, for one peer and one direction."""
 
     cycles: int = 0
@@ -208,16 +208,16 @@ class SyncHistory:
             lambda db: [CycleRow(*row) for row in db.execute(query, values)], []
         )
 
-    def totals(self) -> dict[tuple[int, str], CycleSums]:
+    def totals(self) -> dict[tuple[int, str], CycleTotals]:
         """Return the sums by node id of the peer and direction."""
 
-        def work(db: sqlite3.Connection) -> dict[tuple[int, str], CycleSums]:
+        def work(db: sqlite3.Connection) -> dict[tuple[int, str], CycleTotals]:
             rows = db.execute(
                 "SELECT peer, direction, count(*), sum(files), sum(bytes),"
                 " sum(iif(bytes > 0, duration, 0)), max(started_at) FROM cycles"
                 " WHERE status IN ('success', 'partial') GROUP BY peer, direction"
             )
-            return {(peer, direction): CycleSums(*sums) for peer, direction, *sums in rows}
+            return {(peer, direction): CycleTotals(*sums) for peer, direction, *sums in rows}
 
         return self._try_transaction(work, {})
 
