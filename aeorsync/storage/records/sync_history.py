@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.runtime.log import get_logger
 
-KEEP_MS: Final = 30 * 24 * 3600 * 1000
+RETENTION_MS: Final = 30 * 24 * 3600 * 1000
 MAX_ROWS: Final = 500_000
 """Maximum number of retained rows, about 60 MB."""
 MAX_LIMIT: Final = 1000
@@ -123,7 +123,7 @@ class SyncHistory:
     """The sync history of one node. Blocking and thread-safe; never raises disk errors."""
 
     def __init__(self, path: Path | None, now_ms: int = 0) -> None:
-        """Open or create the file, and drop rows older than `KEEP_MS`.
+        """Open or create the file, and drop rows older than `RETENTION_MS`.
 
         Without a path, rows are kept in memory.
         """
@@ -324,7 +324,7 @@ def _prune_rows(db: sqlite3.Connection, now_ms: int) -> bool:
     old = db.execute(
         "DELETE FROM cycles WHERE id IN"
         " (SELECT id FROM cycles WHERE started_at < ? ORDER BY started_at LIMIT ?)",
-        (now_ms - KEEP_MS, _BATCH),
+        (now_ms - RETENTION_MS, _BATCH),
     ).rowcount
     many = db.execute(
         "DELETE FROM cycles WHERE id IN (SELECT id FROM cycles WHERE id <="

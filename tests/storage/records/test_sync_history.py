@@ -16,7 +16,7 @@ import pytest
 from aeorsync.storage.records import sync_history as ledger_module
 from aeorsync.storage.records.sync_history import (
     DIRECTIONS,
-    KEEP_MS,
+    RETENTION_MS,
     STATUSES,
     CycleRow,
     SyncHistory,
@@ -107,13 +107,13 @@ def test_rows_older_than_thirty_days_expire_at_startup_and_daily(path: Path) -> 
     with opened(path) as first:
         note(first, at=NOW - 1)
         kept = note(first, at=NOW + DAY)
-    with opened(path, NOW + KEEP_MS) as second:
+    with opened(path, NOW + RETENTION_MS) as second:
         assert numbers(second) == [kept]
-        early = note(second, at=NOW + KEEP_MS + DAY - 1)
+        early = note(second, at=NOW + RETENTION_MS + DAY - 1)
         assert numbers(second) == [early, kept]
-        late = note(second, at=NOW + KEEP_MS + DAY + 1)
+        late = note(second, at=NOW + RETENTION_MS + DAY + 1)
         assert numbers(second) == [late, early]
-    with opened(path, NOW + 3 * KEEP_MS) as third:
+    with opened(path, NOW + 3 * RETENTION_MS) as third:
         assert numbers(third) == []
         assert note(third) > late, "numbers are never used again"
 
@@ -123,10 +123,10 @@ def test_expired_rows_are_deleted_in_batches(path: Path) -> None:
     with opened(path) as first:
         for _ in range(35):
             note(first)
-    with opened(path, NOW + 2 * KEEP_MS) as second:
+    with opened(path, NOW + 2 * RETENTION_MS) as second:
         assert len(second.rows()) == 25
         for _ in range(5):
-            note(second, at=NOW + 2 * KEEP_MS)
+            note(second, at=NOW + 2 * RETENTION_MS)
         assert len(second.rows()) == 5
 
 
