@@ -291,14 +291,14 @@ def _connect(path: Path | str) -> sqlite3.Connection:
     """
     db = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False, cached_statements=32)
     try:
-        _prepare(db)
+        _initialize_database(db)
     except BaseException:
         db.close()
         raise
     return db
 
 
-def _prepare(db: sqlite3.Connection) -> None:
+def _initialize_database(db: sqlite3.Connection) -> None:
     db.execute("PRAGMA journal_mode=WAL")
     # Only checkpoints are synced, so that a thousand small cycles do not cost a thousand fsyncs.
     db.execute("PRAGMA synchronous=NORMAL")
