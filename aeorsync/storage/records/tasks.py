@@ -29,7 +29,7 @@ _HAS_DEFAULT_ITEMS: Final = Note(MAINTENANCE_NOTES, "timetable", FLAG)
 """Flag that `DEFAULT_ITEMS` were added to the schedule."""
 
 Status = Literal["pending", "running", "completed", "failed", "cancelled", "interrupted"]
-OPEN: Final[tuple[Status, ...]] = ("pending", "running")
+OPEN_STATUSES: Final[tuple[Status, ...]] = ("pending", "running")
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,7 +51,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_open(self) -> bool:
         """Whether the task is pending or running."""
-        return self.status in OPEN
+        return self.status in OPEN_STATUSES
 
 
 _TASKS: Final = Notes("tasks", as_json(Task))
