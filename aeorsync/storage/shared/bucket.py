@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 _MISSING: Final = re.compile(r"<Code>\s*NoSuchKey\s*</Code>|No data in memory found")
 """Matches the error for a missing object. The second form is from the in-memory test store."""
 _CERTIFICATE: Final = re.compile(r"InvalidCertificate\(\s*(\w+)")
-_ANSWER: Final = re.compile(r"status code: ([45]\d\d[\w ]*)(?:.*?<Code>(\w+)<)?", re.DOTALL)
+_ERROR_STATUS: Final = re.compile(r"status code: ([45]\d\d[\w ]*)(?:.*?<Code>(\w+)<)?", re.DOTALL)
 _REGION: Final = re.compile(r"<Region>([\w-]+)<")
 _OTHER_REGION: Final = "incorrectly configured region"
 _IN_HOST: Final = (
@@ -155,7 +155,7 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
     message = _error_message(error)
     if _OTHER_REGION in message:
         return UnavailableError(f"the bucket rejected the request: {_HINTS['PermanentRedirect']}")
-    found = _ANSWER.search(message)
+    found = _ERROR_STATUS.search(message)
     status, code = found.groups() if found else ("", None)
     if code in _FULL or status.startswith("507"):
         text = ", ".join(filter(None, (status, code)))
