@@ -59,7 +59,7 @@ _FULL: Final = {"QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExc
 """Error codes that mean the bucket is full."""
 
 
-_MOST: Final = 64
+_MAX_REQUESTS: Final = 64
 """Maximum number of concurrent requests. Further requests fail after waiting `_PATIENCE_S`."""
 _PATIENCE_S: Final = 1.0
 _PAUSES_S: Final = (0.1, 0.5, 2.0)
@@ -79,7 +79,7 @@ class Bucket:
     def __init__(self, objects: ObjectStore) -> None:
         self._objects = objects
         self._pause = threading.Event()  # never set; used only to sleep
-        self._slots = threading.BoundedSemaphore(_MOST)
+        self._slots = threading.BoundedSemaphore(_MAX_REQUESTS)
 
     @contextmanager
     def _request_slot(self) -> Iterator[None]:
