@@ -60,8 +60,8 @@ _FULL: Final = {"QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExc
 
 
 _MAX_REQUESTS: Final = 64
-"""Maximum number of concurrent requests. Further requests fail after waiting `_PATIENCE_S`."""
-_PATIENCE_S: Final = 1.0
+"""Maximum number of concurrent requests. Further requests fail after waiting `_SLOT_TIMEOUT_S`."""
+_SLOT_TIMEOUT_S: Final = 1.0
 _PAUSES_S: Final = (0.1, 0.5, 2.0)
 _BUSY: Final = {429, 500, 502, 503, 504}
 _VALID: Final = timedelta(hours=1)
@@ -84,7 +84,7 @@ class Bucket:
     @contextmanager
     def _request_slot(self) -> Iterator[None]:
         with waiting_for_remote():
-            if not self._slots.acquire(timeout=_PATIENCE_S):
+            if not self._slots.acquire(timeout=_SLOT_TIMEOUT_S):
                 busy = UnavailableError(
                     "too many requests are waiting for the bucket; nothing was changed"
                 )
