@@ -62,7 +62,7 @@ _FULL: Final = {"QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExc
 _MAX_REQUESTS: Final = 64
 """Maximum number of concurrent requests. Further requests fail after waiting `_SLOT_TIMEOUT_S`."""
 _SLOT_TIMEOUT_S: Final = 1.0
-_PAUSES_S: Final = (0.1, 0.5, 2.0)
+_RETRY_DELAYS_S: Final = (0.1, 0.5, 2.0)
 _BUSY: Final = {429, 500, 502, 503, 504}
 _VALID: Final = timedelta(hours=1)
 
@@ -113,7 +113,7 @@ class Bucket:
 
     def _put_with_retries(self, objects: S3Store, name: str, body: bytes | bytearray) -> None:
         """Upload an object, retrying if the server is temporarily busy."""
-        for pause_s in (*_PAUSES_S, None):
+        for pause_s in (*_RETRY_DELAYS_S, None):
             try:
                 put_presigned(obstore.sign(objects, "PUT", name, _VALID), body)
             except (AnswerError, ConnectionError) as error:
