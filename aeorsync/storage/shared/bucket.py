@@ -64,7 +64,7 @@ _MAX_REQUESTS: Final = 64
 _SLOT_TIMEOUT_S: Final = 1.0
 _RETRY_DELAYS_S: Final = (0.1, 0.5, 2.0)
 _BUSY: Final = {429, 500, 502, 503, 504}
-_VALID: Final = timedelta(hours=1)
+_PRESIGN_LIFETIME: Final = timedelta(hours=1)
 
 
 SILENCE_S: Final = 20.0
@@ -115,7 +115,7 @@ class Bucket:
         """Upload an object, retrying if the server is temporarily busy."""
         for pause_s in (*_RETRY_DELAYS_S, None):
             try:
-                put_presigned(obstore.sign(objects, "PUT", name, _VALID), body)
+                put_presigned(obstore.sign(objects, "PUT", name, _PRESIGN_LIFETIME), body)
             except (AnswerError, ConnectionError) as error:
                 is_busy = not isinstance(error, AnswerError) or error.status in _BUSY
                 if pause_s is None or not is_busy:
