@@ -67,7 +67,7 @@ _BUSY: Final = {429, 500, 502, 503, 504}
 _PRESIGN_LIFETIME: Final = timedelta(hours=1)
 
 
-SILENCE_S: Final = 20.0
+IDLE_TIMEOUT_S: Final = 20.0
 _SLICE: Final = 256 << 10
 _MOST_TOLD: Final = 4096
 _LOCAL: Final = {"localhost", "127.0.0.1", "::1"}
@@ -202,7 +202,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
     the URL, and this function uses an inactivity timeout.
 
     Raises `AnswerError` if the server rejects the object, and `OSError` if the server does not
-    respond or accepts no data for `SILENCE_S`.
+    respond or accepts no data for `IDLE_TIMEOUT_S`.
     """
     url_parts = urlsplit(url)
     connection, target, fields = _route(url_parts)
@@ -248,7 +248,7 @@ def _wait_until_sent(sock: socket) -> None:
         poll_s, now = min(2 * poll_s, 0.2), clock.monotonic()
         if (still := _unsent(sock)) < left:
             left, since = still, now
-        elif now - since > SILENCE_S:
+        elif now - since > IDLE_TIMEOUT_S:
             raise TimeoutError("the server timed out")
 
 
@@ -280,8 +280,8 @@ def _route(url_parts: SplitResult) -> tuple[http.client.HTTPConnection, str, dic
 
 def _connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
     if is_secure:
-        return http.client.HTTPSConnection(host, port, timeout=SILENCE_S, context=_ssl_context())
-    return http.client.HTTPConnection(host, port, timeout=SILENCE_S)
+        return http.client.HTTPSConnection(host, port, timeout=IDLE_TIMEOUT_S, context=_ssl_context())
+    return http.client.HTTPConnection(host, port, timeout=IDLE_TIMEOUT_S)
 
 
 @cache

@@ -17,7 +17,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.data_folder import CONFIG, DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, is_store_used, new_node_id
-from aeorsync.storage.shared.bucket import SILENCE_S, is_local
+from aeorsync.storage.shared.bucket import IDLE_TIMEOUT_S, is_local
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
 
@@ -30,7 +30,7 @@ _KNOWS_SYSTEM: Final = 16_00_00
 """The first libpq version that can use the system's CA certificates."""
 _FRESH: Final = timedelta(minutes=1)
 """How long credentials from a file are cached before the file is read again."""
-_SILENCE: Final = timedelta(seconds=SILENCE_S)
+_SILENCE: Final = timedelta(seconds=IDLE_TIMEOUT_S)
 _LONGEST: Final = timedelta(hours=1)
 
 
