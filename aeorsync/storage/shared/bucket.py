@@ -69,7 +69,7 @@ _PRESIGN_LIFETIME: Final = timedelta(hours=1)
 
 IDLE_TIMEOUT_S: Final = 20.0
 _SLICE: Final = 256 << 10
-_MOST_TOLD: Final = 4096
+_MAX_ERROR_BYTES: Final = 4096
 _LOCAL: Final = {"localhost", "127.0.0.1", "::1"}
 
 
@@ -219,7 +219,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
         except (BrokenPipeError, ConnectionResetError):
             pass  # the server may send its rejection before the body is complete
         response = connection.getresponse()
-        message = response.read(_MOST_TOLD).decode("utf-8", "replace")
+        message = response.read(_MAX_ERROR_BYTES).decode("utf-8", "replace")
     except http.client.HTTPException as error:
         text = f"the server sent an invalid response: {error!r}"
         raise OSError(text) from error
