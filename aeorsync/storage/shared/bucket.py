@@ -116,8 +116,8 @@ class Bucket:
         for pause_s in (*_RETRY_DELAYS_S, None):
             try:
                 put_presigned(obstore.sign(objects, "PUT", name, _PRESIGN_LIFETIME), body)
-            except (AnswerError, ConnectionError) as error:
-                is_busy = not isinstance(error, AnswerError) or error.status in _BUSY
+            except (UploadRejectedError, ConnectionError) as error:
+                is_busy = not isinstance(error, UploadRejectedError) or error.status in _BUSY
                 if pause_s is None or not is_busy:
                     raise
                 self._pause.wait(pause_s)
@@ -186,7 +186,7 @@ def _error_message(error: Exception) -> str:
     return str(error).partition("\n\nDebug source:")[0].strip()
 
 
-class AnswerError(OSError):
+class UploadRejectedError(OSError):
     """The server rejected an upload with an HTTP error response."""
 
     def __init__(self, status: int, text: str) -> None:
@@ -201,7 +201,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
     slow connection would be far too long for a server that hangs. The library therefore only signs
     the URL, and this function uses an inactivity timeout.
 
-    Raises `AnswerError` if the server rejects the object, and `OSError` if the server does not
+    Raises `UploadRejectedError` if the server rejects the object, and `OSError` if the server does not
     respond or accepts no data for `IDLE_TIMEOUT_S`.
     """
     url_parts = urlsplit(url)
@@ -226,7 +226,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
     finally:
         connection.close()
     if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
-        raise AnswerError(response.status, f"{response.reason}: {message}")
+        raise UploadRejectedError(response.status, f"{response.reason}: {message}")
 
 
 def is_local(host: str) -> bool:
