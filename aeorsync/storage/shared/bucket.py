@@ -241,18 +241,18 @@ def _wait_until_sent(sock: socket) -> None:
     if not isinstance(sock, ssl.SSLSocket):
         poller.register(sock, select.POLLIN)
     clock, poll_s = SystemClock(), 0.001
-    left, since = _unsent(sock), clock.monotonic()
+    left, since = _unacknowledged_bytes(sock), clock.monotonic()
     while left:
         if poller.poll(1000 * poll_s):
             return
         poll_s, now = min(2 * poll_s, 0.2), clock.monotonic()
-        if (still := _unsent(sock)) < left:
+        if (still := _unacknowledged_bytes(sock)) < left:
             left, since = still, now
         elif now - since > IDLE_TIMEOUT_S:
             raise TimeoutError("the server timed out")
 
 
-def _unsent(sock: socket) -> int:
+def _unacknowledged_bytes(sock: socket) -> int:
     """Return the number of bytes that the server has not acknowledged."""
     size: int = struct.unpack("i", ioctl(sock, TIOCOUTQ, b"\0" * 4))[0]
     return size
