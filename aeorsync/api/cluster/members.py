@@ -198,7 +198,10 @@ def _state(
     node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
-    facts, role = reports.facts.get(member.node_id), reports.roles.get(member.node_id, DEFAULT_ROLE)
+    facts, role = (
+        reports.facts.get(member.node_id),
+        reports.roles.get(member.node_id, DEFAULT_ROLE),
+    )
     progress = reports.progress.get(member.node_id)
     return MemberState(
         node_id=member.node_id,

@@ -25,9 +25,9 @@ from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.purges import (
     Purge,
     changed_since_preview_error,
-    vector_digest,
     purge_and_record,
     read_purges,
+    vector_digest,
 )
 from aeorsync.storage.snapshots.earlier_paths import earlier_paths
 from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgeSurvey, survey

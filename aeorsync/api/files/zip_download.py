@@ -148,7 +148,9 @@ class _Plan:
             below = below if is_folder else key + b"\0"
             if path.startswith(HIDDEN_PREFIX) or not self._shows(path, is_folder=is_folder):
                 continue
-            if self.shared is not None and is_hidden_from_link(self.view, self.shared, path, version):
+            if self.shared is not None and is_hidden_from_link(
+                self.view, self.shared, path, version
+            ):
                 continue
             inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
             self._take_entry(inner + "/" * is_folder, path, data, version)

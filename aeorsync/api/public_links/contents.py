@@ -174,7 +174,9 @@ def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEnt
 
 
 def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None) -> bool:
-    return path.startswith(HIDDEN_PREFIX) or is_hidden_from_link(view, visit.link.path, path, version)
+    return path.startswith(HIDDEN_PREFIX) or is_hidden_from_link(
+        view, visit.link.path, path, version
+    )
 
 
 def _visible_item(

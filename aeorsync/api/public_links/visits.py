@@ -138,7 +138,9 @@ async def authenticate_visit(call: Call) -> Visit:
     return visit
 
 
-def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUsage] | None:
+def _find(
+    node: Node, secret: str
+) -> tuple[KeyRecord, PublicLink, Access | None, LinkUsage] | None:
     if not node.sharing.is_enabled or not SECRET_PATTERN.match(secret):
         return None
     links = node.accounts.public_links
@@ -150,7 +152,12 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
     except BadRequestError:
         access = None  # without its rules, the link would expose everything
     is_counted = key.public_link.downloads is not None
-    return key, key.public_link, access, links.total_usage(key.key_id) if is_counted else LinkUsage()
+    return (
+        key,
+        key.public_link,
+        access,
+        links.total_usage(key.key_id) if is_counted else LinkUsage(),
+    )
 
 
 def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:

@@ -128,7 +128,9 @@ class PublicLinks:
         edits.
         """
         keys = self._keys.edit(draft)
-        for record, link in self._matching_links(keys, lambda path: paths.is_inside(path, directory)):
+        for record, link in self._matching_links(
+            keys, lambda path: paths.is_inside(path, directory)
+        ):
             path = TreePath(link.path)
             if path != directory and access.may(path, Op.DELETE) and link.thing_created != NO_ITEM:
                 _update_link(keys, record, link, thing_created=NO_ITEM)

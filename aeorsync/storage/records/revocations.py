@@ -72,8 +72,8 @@ class Revocations:
     def reject_if_revoked(self, node_id: int, presented: int | None) -> None:
         """Reject a node whose certificate was revoked.
 
-        ``presented`` is the serial of the certificate that the node presents, or None to use the one
-        it last presented. Raises `RevokedError` if that certificate was revoked.
+        ``presented`` is the serial of the certificate that the node presents, or None to use the
+        one it last presented. Raises `RevokedError` if that certificate was revoked.
         """
         if presented is None or Serial.from_int(presented).node_id != node_id:
             presented = self._presented.get(node_id, int(Serial(node_id, 0, 0)))

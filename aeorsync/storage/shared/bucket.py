@@ -201,11 +201,11 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
     slow connection would be far too long for a server that hangs. The library therefore only signs
     the URL, and this function uses an inactivity timeout.
 
-    Raises `UploadRejectedError` if the server rejects the object, and `OSError` if the server does not
-    respond or accepts no data for `IDLE_TIMEOUT_S`.
+    Raises `UploadRejectedError` if the server rejects the object, and `OSError` if the server does
+    not respond or accepts no data for `IDLE_TIMEOUT_S`.
     """
     url_parts = urlsplit(url)
-    connection, target, fields = _route(url_parts)
+    connection, target, fields = _prepare_connection(url_parts)
     try:
         connection.putrequest("PUT", target, skip_accept_encoding=True)
         for name, value in {**fields, "Content-Length": str(len(body))}.items():
@@ -258,7 +258,9 @@ def _unacknowledged_bytes(sock: socket) -> int:
     return size
 
 
-def _route(url_parts: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[str, str]]:
+def _prepare_connection(
+    url_parts: SplitResult,
+) -> tuple[http.client.HTTPConnection, str, dict[str, str]]:
     """Return the connection, request target and extra headers, using a proxy if set."""
     host, is_secure = url_parts.hostname or "", url_parts.scheme == "https"
     target = f"{url_parts.path}?{url_parts.query}"
@@ -280,7 +282,9 @@ def _route(url_parts: SplitResult) -> tuple[http.client.HTTPConnection, str, dic
 
 def _connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
     if is_secure:
-        return http.client.HTTPSConnection(host, port, timeout=IDLE_TIMEOUT_S, context=_ssl_context())
+        return http.client.HTTPSConnection(
+            host, port, timeout=IDLE_TIMEOUT_S, context=_ssl_context()
+        )
     return http.client.HTTPConnection(host, port, timeout=IDLE_TIMEOUT_S)
 
 

@@ -121,7 +121,9 @@ class _Import:
                 skipped += sum(not self._should_import(key) for key, _ in items)
                 self._check_stamps(items)
                 for item in items:
-                    self.affected_purges |= {one.id: one for one in purges_covering(self.purges, *item)}
+                    self.affected_purges |= {
+                        one.id: one for one in purges_covering(self.purges, *item)
+                    }
             elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
                 raise BadRequestError(
                     "the contents of the file do not match the counts in its last frame"

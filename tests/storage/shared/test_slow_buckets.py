@@ -58,7 +58,7 @@ def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
 def test_slow_upload_does_not_time_out_while_it_makes_progress(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
+    monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
     with taking(600_000) as (url, got):
         began = time.monotonic()
         calls(url).put("packs/1", BODY)
@@ -79,7 +79,7 @@ def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
 
 
 def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
+    monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
     with taking(0) as (url, got):
         with pytest.raises(UnavailableError, match="does not respond"):
             calls(url).put("packs/1", BODY)
