@@ -71,7 +71,7 @@ class PastReader:
             else [*replaced, *self._read_current_versions(key, entry, replaced), *sides]
         )
         files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
-        files.sort(key=attrgetter("written"))
+        files.sort(key=attrgetter("arrived_ms"))
         return PathPast(
             [one for one in _changes(key, files) if one.when < self._before_ms],
             len(versions) + (skipped + 1 if skipped else 0),

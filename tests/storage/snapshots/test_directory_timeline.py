@@ -194,7 +194,7 @@ def test_a_deletion_stays_listed_when_a_client_that_never_saw_it_writes_the_path
 
 
 class NoLinks:
-    def follow(self, *_: object) -> int:
+    def follow_moves(self, *_: object) -> int:
         return 0
 
 
