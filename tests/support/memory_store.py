@@ -160,13 +160,13 @@ class MemoryStore:
     def compact(
         self,
         garbage: float,
-        goes_on: Callable[[], bool],
+        should_continue: Callable[[], bool],
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
     ) -> CompactionResult:
         """Do nothing; there are no files."""
-        del garbage, goes_on, dry_run, backup_days
+        del garbage, should_continue, dry_run, backup_days
         return CompactionResult()
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:

@@ -140,8 +140,8 @@ class Chunks(Records):
         if not gone:
             return held
         lost = [name for name, pack in held.items() if pack in gone]
-        _, places = self._locate(lost)
-        self._record_lost({name: at for name, at in places.items() if at.pack in gone})
+        _, locations = self._locate(lost)
+        self._record_lost({name: at for name, at in locations.items() if at.pack in gone})
         return {name: pack for name, pack in held.items() if pack not in gone}
 
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
@@ -186,16 +186,16 @@ class Chunks(Records):
 
     def quarantine(self, ids: Collection[bytes]) -> None:
         """See the contract."""
-        found, places = self._locate(ids)
-        sound = {name for name, chunk in found.items() if is_sound(chunk)}
-        self._pending.drop(found.keys() - sound)
+        found, locations = self._locate(ids)
+        intact = {name for name, chunk in found.items() if is_sound(chunk)}
+        self._pending.drop(found.keys() - intact)
         # The bad read may have been transient. If the bucket does not respond, nothing is known.
         self._packs.forget()
-        read, _ = self._packs.read(places)
-        sound.update(name for name, chunk in read.items() if is_sound(chunk))
-        damaged = {name: at for name, at in places.items() if name not in sound}
+        read, _ = self._packs.read(locations)
+        intact.update(name for name, chunk in read.items() if is_sound(chunk))
+        damaged = {name: at for name, at in locations.items() if name not in intact}
         self._record_lost(
-            damaged, [name for name in ids if name not in places and name not in sound]
+            damaged, [name for name in ids if name not in locations and name not in intact]
         )
 
     @property
@@ -207,24 +207,24 @@ class Chunks(Records):
         """See the contract."""
         return self._claim.objection()
 
-    def _record_lost(self, places: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
+    def _record_lost(self, locations: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
         """Remove lost chunks from the index and record their former locations.
 
-        ``places`` holds the locations that the bucket reports as missing. ``others`` lists chunks
+        ``locations`` holds the locations that the bucket reports as missing. ``others`` lists chunks
         that may be missing or damaged in the database itself. Raises `UnavailableError` and
         changes nothing if this may be the wrong bucket.
         """
-        if places and not is_lost(self._claim.look()):
+        if locations and not is_lost(self._claim.look()):
             raise self._claim.wrong_bucket_error()
         # Chunks that were uploaded again or moved meanwhile have a new location and are kept.
-        self._pending.drop([name for name, at in places.items() if self._pending.get(name) == at])
+        self._pending.drop([name for name, at in locations.items() if self._pending.get(name) == at])
 
         def work(db: Db) -> None:
-            db.execute(_FORGET, (list(places), [at.pack for at in places.values()]))
+            db.execute(_FORGET, (list(locations), [at.pack for at in locations.values()]))
             lost = _remove_damaged(db, others)
-            for name, place in places.items():
-                write_note(db, *_UNREAD.at(name.hex()).row(place))
-            for name in (*places, *lost):
+            for name, location in locations.items():
+                write_note(db, *_UNREAD.at(name.hex()).row(location))
+            for name in (*locations, *lost):
                 write_note(db, LOST.space, name.hex(), b"")
 
         self._postgres.write(work)
@@ -235,9 +235,9 @@ class Chunks(Records):
         """Return the readable chunks and the locations of the missing chunks."""
         failed: dict[bytes, Location] = {}
         while True:
-            found, places = self._locate(ids)
+            found, locations = self._locate(ids)
             # Compaction may have moved a chunk since the lookup. If so, read the new location.
-            fresh = {name: at for name, at in places.items() if at != failed.get(name)}
+            fresh = {name: at for name, at in locations.items() if at != failed.get(name)}
             read, gone = self._packs.read(fresh)
             found.update(read)
             if not gone:
@@ -252,7 +252,7 @@ class Chunks(Records):
     ) -> tuple[dict[bytes, StoredChunk], dict[bytes, Location]]:
         """Return the chunks in memory or the database, and the locations of the rest."""
         found: dict[bytes, StoredChunk] = {}
-        places: dict[bytes, Location] = {}
+        locations: dict[bytes, Location] = {}
         rest: list[bytes] = []
         for name in ids:
             match self._pending.get(name):
@@ -260,17 +260,17 @@ class Chunks(Records):
                     rest.append(name)
                 case StoredChunk() as chunk:
                     found[name] = chunk
-                case place:
-                    places[name] = place
+                case location:
+                    locations[name] = location
         condition, values = match_ids(rest)
         for name, pack, at, stored, size, codec, data in (
             self._postgres.rows(_PLACES + condition, values) if rest else ()
         ):
             if pack:
-                places[name] = Location(pack, at, stored, size, codec)
+                locations[name] = Location(pack, at, stored, size, codec)
             elif data is not None:
                 found[name] = StoredChunk(name, codec, size, data)
-        return found, places
+        return found, locations
 
     def flush(self) -> None:
         """See the contract."""
@@ -288,7 +288,7 @@ class Chunks(Records):
     def compact(
         self,
         garbage: float,
-        goes_on: Callable[[], bool],
+        should_continue: Callable[[], bool],
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
@@ -296,52 +296,52 @@ class Chunks(Records):
         """See the contract."""
 
         def unread() -> set[int]:
-            return {place.pack for place in _UNREAD.all(self).values()}
+            return {location.pack for location in _UNREAD.all(self).values()}
 
         packing = PackCompactor(self._postgres, self._packs, self._claim.look, unread, backup_days)
-        return packing.estimate(garbage) if dry_run else packing.run(garbage, goes_on)
+        return packing.estimate(garbage) if dry_run else packing.run(garbage, should_continue)
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
         notes = _UNREAD.all(self)
         noted = self.missing({name for name in ids if name.hex() in notes})
-        places = {name: notes[name.hex()] for name in noted}
-        return self._reindex_intact(places)
+        locations = {name: notes[name.hex()] for name in noted}
+        return self._reindex_intact(locations)
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
         wanted = set(ids)
-        places: dict[bytes, Location] = {}
+        locations: dict[bytes, Location] = {}
         for number, size in self._packs.sizes():
             with suppress(AeorError):
                 found = self._packs.index(number, size)
-                places.update((name, found[name]) for name in wanted & found.keys())
-        return self._reindex_intact(places)
+                locations.update((name, found[name]) for name in wanted & found.keys())
+        return self._reindex_intact(locations)
 
-    def _reindex_intact(self, places: dict[bytes, Location]) -> set[bytes]:
+    def _reindex_intact(self, locations: dict[bytes, Location]) -> set[bytes]:
         """Add chunks back to the index if they are intact at the given locations."""
         self._packs.forget()
-        read, _ = self._packs.read(places)
-        sound = {name: places[name] for name, chunk in read.items() if is_sound(chunk)}
-        if sound:
+        read, _ = self._packs.read(locations)
+        intact = {name: locations[name] for name, chunk in read.items() if is_sound(chunk)}
+        if intact:
             now_ms = self._wall.now_ms()
-            packs = list({at.pack for at in sound.values()})
+            packs = list({at.pack for at in intact.values()})
 
             def work(db: Db) -> None:
-                write_chunks(db, IndexBatch({}, sound, {}), now_ms)
+                write_chunks(db, IndexBatch({}, intact, {}), now_ms)
                 db.execute("UPDATE packs SET dead = NULL WHERE number = ANY(%s)", (packs,))
 
             self._postgres.write(work)
-        return set(sound)
+        return set(intact)
 
 
 def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
     """Delete chunks that are damaged in the database. Return damaged and unknown ids."""
     query = f"{_PLACES} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
-    damaged, sound = [], set()
+    damaged, intact = [], set()
     for name, pack, _, _, size, codec, data in db.execute(query, (list(ids),), binary=True):
         if pack or (data is not None and is_sound(StoredChunk(name, codec, size, data))):
-            sound.add(name)
+            intact.add(name)
         else:
             damaged.append(name)
     db.execute("DELETE FROM chunks WHERE id = ANY(%b::bytea[])", (damaged,))
@@ -350,7 +350,7 @@ def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
         " AND NOT EXISTS (SELECT 1 FROM chunks WHERE chunks.id = small.id)",
         (list(ids),),
     )
-    return set(ids) - sound
+    return set(ids) - intact
 
 
 class PackCompactor:
@@ -369,18 +369,18 @@ class PackCompactor:
         self,
         postgres: Postgres,
         packs: ObjectPacks,
-        look: Callable[[], StorageOwnership],
+        check_ownership: Callable[[], StorageOwnership],
         spared: Callable[[], Collection[int]],
         backup_days: int,
     ) -> None:
         """Initialize the compactor.
 
-        ``look`` returns the ownership of the bucket. ``spared`` returns the packs that must never
+        ``check_ownership`` returns the ownership of the bucket. ``spared`` returns the packs that must never
         be deleted.
         """
         self._postgres = postgres
         self._packs = packs
-        self._look = look
+        self._look = check_ownership
         self._spared = spared
         self._days = min(backup_days, BACKUP_DAYS)
 
@@ -392,7 +392,7 @@ class PackCompactor:
         later = 0 if self._days else sum(size for _, size, _ in rows) - moved
         return CompactionResult(len(due) + len(rows), moved, sum(due) + later)
 
-    def run(self, garbage: float, goes_on: Callable[[], bool]) -> CompactionResult:
+    def run(self, garbage: float, should_continue: Callable[[], bool]) -> CompactionResult:
         """Run all pending compaction. See `Store.compact`.
 
         The bucket may be full, so steps that free space run before steps that need space.
@@ -400,7 +400,7 @@ class PackCompactor:
         done = self._remove_old(CompactionResult())
         try:
             for number, _, used in self._postgres.rows(_USE, (garbage,)):
-                if not goes_on():
+                if not should_continue():
                     return done
                 damaged = (*done.damaged, *self._evacuate_pack(number))
                 done = replace(
@@ -410,7 +410,7 @@ class PackCompactor:
                     damaged=damaged,
                 )
             for group in self._small():
-                if not goes_on():
+                if not should_continue():
                     break
                 self._move(group, 0)
         except FullError as error:
@@ -444,11 +444,11 @@ class PackCompactor:
     def _evacuate_pack(self, number: int) -> list[bytes]:
         """Move all chunks out of a pack and return the ids of the damaged chunks."""
         query = "SELECT id, pack, at, stored, size, codec FROM chunks WHERE pack = %s ORDER BY at"
-        places = {row[0]: Location(*row[1:]) for row in self._postgres.rows(query, (number,))}
-        read, gone = self._packs.read(places)
-        sound = [read[name] for name in places if name in read and is_sound(read[name])]
-        damaged = [*gone, *(read.keys() - {chunk.id for chunk in sound})]
-        self._move(sound, number)
+        locations = {row[0]: Location(*row[1:]) for row in self._postgres.rows(query, (number,))}
+        read, gone = self._packs.read(locations)
+        intact = [read[name] for name in locations if name in read and is_sound(read[name])]
+        damaged = [*gone, *(read.keys() - {chunk.id for chunk in intact})]
+        self._move(intact, number)
         if not damaged:
             query = "UPDATE packs SET dead = now() WHERE number = %s"
             self._postgres.write(lambda db: db.execute(query, (number,)))
@@ -457,9 +457,9 @@ class PackCompactor:
     def _move(self, chunks: Sequence[StoredChunk], old: int) -> None:
         if not chunks:
             return
-        places, size = self._packs.put(chunks)
-        rows = sorted((name, at.at) for name, at in places.items())
-        pack = next(iter(places.values())).pack
+        locations, size = self._packs.put(chunks)
+        rows = sorted((name, at.at) for name, at in locations.items())
+        pack = next(iter(locations.values())).pack
 
         def work(db: Db) -> None:
             write_packs(db, {pack: size})

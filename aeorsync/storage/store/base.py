@@ -335,7 +335,7 @@ class Store(Protocol):
     def compact(
         self,
         garbage: float,
-        goes_on: Callable[[], bool],
+        should_continue: Callable[[], bool],
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
@@ -343,7 +343,7 @@ class Store(Protocol):
         """Reclaim the disk space of removed chunks. A crash leaves only garbage.
 
         A pack is rewritten if at least the fraction ``garbage`` (0 to 1) of it is garbage. With 0,
-        no file on this machine retains any removed data afterward. ``goes_on`` is called every few
+        no file on this machine retains any removed data afterward. ``should_continue`` is called every few
         MiB, and compaction stops early when it returns False. ``backup_days`` is the maximum age
         of a database backup whose chunks must remain in a bucket. It does not apply to a data
         folder, which holds both database and chunks.

@@ -281,7 +281,7 @@ class EmbeddedStore(Records):
     def compact(
         self,
         garbage: float,
-        goes_on: Callable[[], bool],
+        should_continue: Callable[[], bool],
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
@@ -305,7 +305,7 @@ class EmbeddedStore(Records):
         with self._database.write_lock, self._pending.put_lock:
             # These packs will receive no more indexed chunks, whether pending or new.
             sealed = self._packs.sealed() - self._pending.packs - self._spared_packs()
-        done = compaction.run(sealed, garbage, goes_on)
+        done = compaction.run(sealed, garbage, should_continue)
         if not garbage:
             self._database.truncate_log()
         return done
