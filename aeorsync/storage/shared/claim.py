@@ -119,11 +119,11 @@ class Claim:
             names = self._names()
         except UnavailableError as error:
             return error.message
-        place = self._ownership(names)
-        if is_garbage(place):
+        ownership = self._ownership(names)
+        if is_garbage(ownership):
             self.held_back = None
             return None
-        if place is StorageOwnership.FOREIGN:
+        if ownership is StorageOwnership.FOREIGN:
             return "the bucket does not belong to this node: check --s3"
         marks = self._marks(names)
         others = sorted(marks - self._known(marks))
