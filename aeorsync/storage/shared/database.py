@@ -276,8 +276,8 @@ class Postgres:
             try:
                 return work()
             except psycopg.Error as error:
-                is_away = isinstance(error, _AWAY) and not isinstance(error, errors.DiskFull)
-                if not is_away or self._wall.monotonic() > until:
+                is_transient = isinstance(error, _AWAY) and not isinstance(error, errors.DiskFull)
+                if not is_transient or self._wall.monotonic() > until:
                     raise translate_database_error(error) from error
                 self._pause.wait(_PAUSE_S)
 
@@ -344,8 +344,8 @@ def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
 def translate_database_error(error: psycopg.Error) -> AeorError:
     """Convert a database error into an `AeorError` whose message is safe for clients."""
     # Server errors have structured fields. In libpq errors, often only the last line is useful.
-    told = filter(None, (error.diag.message_primary, error.diag.message_hint))
-    lines = list(told) or str(error).strip().splitlines()
+    messages = filter(None, (error.diag.message_primary, error.diag.message_hint))
+    lines = list(messages) or str(error).strip().splitlines()
     text = redact("; ".join(map(str.strip, lines))) or type(error).__name__
     if isinstance(error, errors.DiskFull):
         return FullError(f"the disk of the database is full: {text}; nothing was changed")
@@ -357,9 +357,9 @@ def translate_database_error(error: psycopg.Error) -> AeorError:
             "nothing was changed"
         )
     what = "does not respond" if isinstance(error, _AWAY) else "rejected the request"
-    away = UnavailableError(f"the database {what}: {text}; nothing was changed")
-    away.retry_after = 1
-    return away
+    unavailable = UnavailableError(f"the database {what}: {text}; nothing was changed")
+    unavailable.retry_after = 1
+    return unavailable
 
 
 def migrate_schema(db: Connection[tuple[Any, ...]], require_new: Callable[[], None]) -> None:
