@@ -39,7 +39,7 @@ class _Keys(msgspec.Struct, frozen=True):
     secret_access_key: str
 
 
-def open_store(place: SharedStoreLocation, folder: Path | None) -> SharedStore:
+def open_store(settings: SharedStoreLocation, folder: Path | None) -> SharedStore:
     """Open a store, creating it if it does not exist.
 
     ``folder`` is locked against other processes. Pass None if this process needs no folder. Raises
@@ -51,9 +51,9 @@ def open_store(place: SharedStoreLocation, folder: Path | None) -> SharedStore:
     except LockedError as error:
         raise StartupError(error.message, DATA_LOCKED) from error
     try:
-        packs, head = connect(place), first_head(new_node_id())
+        packs, head = connect(settings), first_head(new_node_id())
         conninfo, closed = (
-            _with_tls_verification(place.postgres),
+            _with_tls_verification(settings.postgres),
             lock.release if lock else _release_no_lock,
         )
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
@@ -93,26 +93,26 @@ def _with_tls_verification(conninfo: str) -> str:
     return make_conninfo(conninfo, **own)
 
 
-def connect(place: SharedStoreLocation) -> S3Store:
+def connect(settings: SharedStoreLocation) -> S3Store:
     """Return a client for the bucket, without sending any request.
 
     Raises `StartupError` if the credentials file cannot be read.
     """
     keys: dict[str, Any] = {}
-    if place.keys is not None:
-        keys = {"access_key_id": place.keys[0], "secret_access_key": place.keys[1]}
-    elif place.credentials is not None:
-        _read(place.credentials)
-        keys = {"credential_provider": partial(_provide_credentials, place.credentials)}
-    endpoint = place.endpoint
-    if place.is_virtual_hosted:
-        endpoint = endpoint.replace("://", f"://{place.bucket}.", 1)
+    if settings.keys is not None:
+        keys = {"access_key_id": settings.keys[0], "secret_access_key": settings.keys[1]}
+    elif settings.credentials is not None:
+        _read(settings.credentials)
+        keys = {"credential_provider": partial(_provide_credentials, settings.credentials)}
+    endpoint = settings.endpoint
+    if settings.is_virtual_hosted:
+        endpoint = endpoint.replace("://", f"://{settings.bucket}.", 1)
     return S3Store(
-        place.bucket,
-        prefix=place.prefix or None,
+        settings.bucket,
+        prefix=settings.prefix or None,
         endpoint=endpoint,
-        region=place.region,
-        virtual_hosted_style_request=place.is_virtual_hosted,
+        region=settings.region,
+        virtual_hosted_style_request=settings.is_virtual_hosted,
         unsigned_payload=True,  # TLS protects the bytes, and each chunk has its hash
         client_options={
             "allow_http": endpoint.startswith("http:"),
