@@ -91,17 +91,17 @@ class ObjectPacks:
         number = randomness.nonzero(63)
         self._announce(number)
         body, index = bytearray(MAGIC), bytearray()
-        places: dict[bytes, Location] = {}
+        locations: dict[bytes, Location] = {}
         for chunk in chunks:
             stored = len(chunk.data)
             body += _RECORD.pack(chunk.id, chunk.codec, stored, chunk.size)
-            places[chunk.id] = Location(number, len(body), stored, chunk.size, chunk.codec)
+            locations[chunk.id] = Location(number, len(body), stored, chunk.size, chunk.codec)
             index += _ROW.pack(chunk.id, chunk.codec, stored, chunk.size, len(body))
             body += chunk.data
         body += index + _END.pack(len(chunks), blake3(index).digest(16))
         self._bucket.put(_name(number), body)
         self._confirm()
-        return places, len(body)
+        return locations, len(body)
 
     def has(self, number: int) -> bool:
         """Return whether a pack exists."""
@@ -111,7 +111,7 @@ class ObjectPacks:
             return False
 
     def read(
-        self, places: Mapping[bytes, Location]
+        self, locations: Mapping[bytes, Location]
     ) -> tuple[dict[bytes, StoredChunk], set[bytes]]:
         """Return the unverified chunks at the given locations, and the ids of missing ones.
 
@@ -120,7 +120,7 @@ class ObjectPacks:
         """
         read: dict[bytes, StoredChunk] = {}
         gone: set[bytes] = set()
-        for run in runs(places):
+        for run in runs(locations):
             first, last = run[0][1], run[-1][1]
             size = last.at + last.stored - first.at
             try:
@@ -207,13 +207,13 @@ class _Block:
         Otherwise all workers could deadlock waiting for blocks.
         """
         if self._coming.cancel():
-            coming: Future[bytes] = Future()
-            coming.set_running_or_notify_cancel()  # later callers wait for this fetch
-            self._coming = coming
+            future: Future[bytes] = Future()
+            future.set_running_or_notify_cancel()  # later callers wait for this fetch
+            self._coming = future
             try:
-                coming.set_result(self._fetch())
+                future.set_result(self._fetch())
             except BaseException as error:
-                coming.set_exception(error)
+                future.set_exception(error)
                 raise
         return self._coming.result()
 
@@ -255,11 +255,11 @@ class ReadAhead:
     def _is_sequential(self, pack: int, at: int, size: int) -> bool:
         """Return whether a read starts at the record that follows an earlier read."""
         with self._lock:
-            goes_on = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
+            is_sequential = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
             self._ends[pack, at + size] = None
             while len(self._ends) > _FOLLOWED:
                 self._ends.popitem(last=False)
-        return goes_on
+        return is_sequential
 
     def _block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
         with self._lock:
@@ -299,13 +299,13 @@ class PackPresenceCache:
         for at in range(0, len(doubtful), _AT_ONCE):
             if now < self._rests_until:
                 break
-            asked = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
+            checks = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
             with waiting_for_remote():
-                wait(asked.values(), _PATIENCE_S)
-            told = {number: one.result() for number, one in asked.items() if one.done()}
-            gone.update(number for number, is_there in told.items() if is_there is False)
-            self._record_seen([number for number, is_there in told.items() if is_there], now)
-            if len(told) < len(asked) or None in told.values():
+                wait(checks.values(), _PATIENCE_S)
+            results = {number: one.result() for number, one in checks.items() if one.done()}
+            gone.update(number for number, is_there in results.items() if is_there is False)
+            self._record_seen([number for number, is_there in results.items() if is_there], now)
+            if len(results) < len(checks) or None in results.values():
                 self._rests_until = self._wall.monotonic() + _REST_S
         return gone
 
