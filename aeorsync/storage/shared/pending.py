@@ -151,11 +151,11 @@ class PendingChunks:
     def _upload(self, number: int) -> bool:
         """Upload a group of chunks as a pack; if that fails, put them back and return False."""
         group = self._moving[number]
-        places: dict[bytes, Location] = {}
+        locations: dict[bytes, Location] = {}
         size = 0
         try:
             if self._wall.monotonic() >= self._rests_until:
-                places, size = self._packs.put(list(group.values()))
+                locations, size = self._packs.put(list(group.values()))
         except UnavailableError as error:
             log.warning(
                 "the bucket rejected an upload; the chunks are stored in the database instead",
@@ -165,15 +165,15 @@ class PendingChunks:
         finally:
             with self._changed:
                 del self._moving[number]
-                if places:
+                if locations:
                     self._spared = 0
-                    self._placed.update(places)
-                    self._made[next(iter(places.values())).pack] = size
+                    self._placed.update(locations)
+                    self._made[next(iter(locations.values())).pack] = size
                 else:
                     self._held = group | self._held
                     self._size = sum(len(chunk.data) for chunk in self._held.values())
                 self._changed.notify_all()
-        return bool(places)
+        return bool(locations)
 
 
 def _bucket_unavailable_error() -> UnavailableError:
