@@ -64,10 +64,10 @@ class Processes:
             binary=True,
         )
 
-    def care(self, db: Db, *, is_calm: bool) -> str | None:
+    def care(self, db: Db, *, is_grace_over: bool) -> str | None:
         """Acquire or renew the leader lease, unless another process holds it.
 
-        If ``is_calm`` is set, a lease holder without an advisory lock is considered dead and is
+        If ``is_grace_over`` is set, a lease holder without an advisory lock is considered dead and is
         replaced immediately. Returns the leader's URL, or None if this process is the leader.
         """
         db.execute(
@@ -77,7 +77,7 @@ class Processes:
             " WHERE leases.holder = excluded.holder OR leases.until < now()"
             " OR (%s AND pg_postmaster_start_time() < now() - make_interval(secs => %s)"
             " AND pg_try_advisory_xact_lock(leases.holder))",
-            (self.own, LEASE_S, is_calm, CALM_S),
+            (self.own, LEASE_S, is_grace_over, CALM_S),
         )
         ((holder, url),) = db.execute(
             "SELECT holder, coalesce(url, '') FROM leases LEFT JOIN processes ON id = holder"
@@ -125,14 +125,14 @@ class CommitListener:
 
     def take(self) -> bool:
         """Consume notifications. Return True on another's commit or a lost connection."""
-        is_news = False
+        has_commit = False
         try:
             self._connection.pgconn.consume_input()
-            while told := self._connection.pgconn.notifies():
-                is_news |= told.extra != self._own
+            while notification := self._connection.pgconn.notifies():
+                has_commit |= notification.extra != self._own
         except psycopg.Error:
             self.is_open = False
-        return is_news or not self.is_open
+        return has_commit or not self.is_open
 
     def close(self) -> None:
         """Close the connection."""
