@@ -68,7 +68,7 @@ log = get_logger(__name__)
 class Chunks(Records):
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
-    _drafter = 0
+    _lock_holder = 0
     """The thread that holds the write lock. It never waits for the bucket, as it blocks all
     writers."""
     _needed: set[bytes]
@@ -98,7 +98,7 @@ class Chunks(Records):
 
     @property
     def _holds_write_lock(self) -> bool:
-        return self._drafter == threading.get_ident()
+        return self._lock_holder == threading.get_ident()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""

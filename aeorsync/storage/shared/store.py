@@ -150,12 +150,12 @@ class SharedStore(MovableRecords, Chunks):
     def write_lock(self) -> Iterator[None]:
         """See the contract."""
         with self._turn:
-            self._drafter, self._needed = threading.get_ident(), set()
+            self._lock_holder, self._needed = threading.get_ident(), set()
             try:
                 self._held = self._postgres.run_with_retries(self._acquire_write_lock)
                 yield
             finally:
-                self._drafter, self._held = 0, None
+                self._lock_holder, self._held = 0, None
                 self._postgres.end()
 
     def _acquire_write_lock(self) -> Db:
