@@ -76,7 +76,7 @@ class Chunks(Records):
     _postgres: Postgres
     _wall: WallClock
     _packs: ObjectPacks
-    _sights: PackPresenceCache
+    _pack_presence: PackPresenceCache
     _claim: Claim
     _pending: PendingChunks
 
@@ -108,7 +108,7 @@ class Chunks(Records):
         condition, values = match_ids(list(unknown))
         rows = self._postgres.rows(f"SELECT id, pack FROM chunks WHERE id{condition}", values)  # noqa: S608
         packs = set() if self._holds_write_lock else {pack for _, pack in rows if pack}
-        gone = self._sights.missing(packs)
+        gone = self._pack_presence.missing(packs)
         return unknown.difference(name for name, pack in rows if pack not in gone)
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
@@ -136,7 +136,7 @@ class Chunks(Records):
         Pack 0 is the database. A client is about to rely on the returned chunks and will not
         upload them again. Packs that were seen recently are not checked again.
         """
-        gone = self._sights.missing({pack for pack in held.values() if pack})
+        gone = self._pack_presence.missing({pack for pack in held.values() if pack})
         if not gone:
             return held
         lost = [name for name, pack in held.items() if pack in gone]

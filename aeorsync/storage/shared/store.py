@@ -102,7 +102,7 @@ class SharedStore(MovableRecords, Chunks):
         self._postgres = Postgres(conninfo, wall, self._require_empty_bucket)
         self._claim = Claim(self, self._postgres, objects, wall)
         self._packs = ObjectPacks(objects, self._announce, self._claim.confirm)
-        self._sights = PackPresenceCache(self._packs, wall)
+        self._pack_presence = PackPresenceCache(self._packs, wall)
         self._pending = PendingChunks(self._packs, wall)
         self._ahead = {}
         # Whether the database lost commits that this process had seen, as after a failover to a
