@@ -124,13 +124,13 @@ class Chunks(Records):
         rows = self._postgres.rows(query, values)
         held = {name: pack for name, _, pack in rows}
         if not self._holds_write_lock:
-            held = self._without_lost(held)
+            held = self._drop_lost_chunks(held)
         stale = [name for name, touched, _ in rows if touched < now_ms - TOUCH_MS]
         if stale:
             self._touch(stale, now_ms)
         return unknown - held.keys()
 
-    def _without_lost(self, held: dict[bytes, int]) -> dict[bytes, int]:
+    def _drop_lost_chunks(self, held: dict[bytes, int]) -> dict[bytes, int]:
         """Filter a mapping of chunk id to pack number down to packs that still exist.
 
         Pack 0 is the database. A client is about to rely on the returned chunks and will not
