@@ -380,7 +380,7 @@ class PackCompactor:
         """
         self._postgres = postgres
         self._packs = packs
-        self._look = check_ownership
+        self._check_ownership = check_ownership
         self._spared = spared
         self._days = min(backup_days, BACKUP_DAYS)
 
@@ -488,7 +488,7 @@ class PackCompactor:
         query = f"UPDATE packs SET dead = now() WHERE dead IS NULL AND {_UNUSED}"  # noqa: S608
         self._postgres.write(lambda db: db.execute(query))
         due = self._expired_packs()
-        if not due or not is_garbage(self._look()):
+        if not due or not is_garbage(self._check_ownership()):
             return done
         self._packs.remove(list(due))
         query = "DELETE FROM packs WHERE number = ANY(%s)"
