@@ -409,7 +409,7 @@ class PackCompactor:
                     moved_bytes=done.moved_bytes + used,
                     damaged=damaged,
                 )
-            for group in self._small():
+            for group in self._database_chunk_groups():
                 if not should_continue():
                     break
                 self._move(group, 0)
@@ -426,7 +426,7 @@ class PackCompactor:
                 )
         return done if self._days else self._remove_old(done)
 
-    def _small(self) -> Iterator[list[StoredChunk]]:
+    def _database_chunk_groups(self) -> Iterator[list[StoredChunk]]:
         """Yield the chunks stored in the database, in pack-sized groups."""
         group: list[StoredChunk] = []
         size, after = 0, b""
