@@ -397,7 +397,7 @@ class PackCompactor:
 
         The bucket may be full, so steps that free space run before steps that need space.
         """
-        done = self._remove_old(CompactionResult())
+        done = self._remove_expired_packs(CompactionResult())
         try:
             for number, _, used in self._postgres.rows(_USE, (garbage,)):
                 if not should_continue():
@@ -424,7 +424,7 @@ class PackCompactor:
                     done,
                     held_back="the remaining packs will be rewritten when there is free space",
                 )
-        return done if self._days else self._remove_old(done)
+        return done if self._days else self._remove_expired_packs(done)
 
     def _database_chunk_groups(self) -> Iterator[list[StoredChunk]]:
         """Yield the chunks stored in the database, in pack-sized groups."""
@@ -480,7 +480,7 @@ class PackCompactor:
         spared = self._spared() if found else ()
         return {number: size for number, size in found.items() if number not in spared}
 
-    def _remove_old(self, done: CompactionResult) -> CompactionResult:
+    def _remove_expired_packs(self, done: CompactionResult) -> CompactionResult:
         """Delete the packs that are no longer needed and add them to the totals.
 
         Only packs that this database announced are deleted. Unknown packs may have another owner.
