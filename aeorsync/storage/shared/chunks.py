@@ -205,7 +205,7 @@ class Chunks(Records):
 
     def removal_blocker(self) -> str | None:
         """See the contract."""
-        return self._claim.objection()
+        return self._claim.removal_blocker()
 
     def _record_lost(self, locations: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
         """Remove lost chunks from the index and record their former locations.

@@ -113,7 +113,7 @@ class Claim:
             marks, self._known(marks), is_named=bool(marks) or str(self._node) in names
         )
 
-    def objection(self) -> str | None:
+    def removal_blocker(self) -> str | None:
         """Return why deleting from the bucket is unsafe, or None if it is safe."""
         try:
             names = self._names()
@@ -169,7 +169,7 @@ class Claim:
     def mark(self) -> None:
         """Write a new mark, and log a warning if another copy of the database has one."""
         if self.renew() is StorageOwnership.COPIED:
-            log.warning("removing data from the bucket is suspended", reason=self.objection())
+            log.warning("removing data from the bucket is suspended", reason=self.removal_blocker())
         else:
             self.held_back = None
 
