@@ -201,7 +201,7 @@ class Chunks(Records):
     @property
     def held_back(self) -> str | None:
         """See the contract."""
-        return self._claim.held_back
+        return self._claim.copy_warning
 
     def removal_blocker(self) -> str | None:
         """See the contract."""

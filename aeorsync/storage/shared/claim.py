@@ -86,7 +86,7 @@ class Claim:
 
     def __init__(self, store: Store, postgres: Postgres, bucket: Bucket, wall: WallClock) -> None:
         # Advice for the operator if the last check found another copy of the database.
-        self.held_back: str | None = None
+        self.copy_warning: str | None = None
         self._store = store
         self._postgres = postgres
         self._bucket = bucket
@@ -121,7 +121,7 @@ class Claim:
             return error.message
         ownership = self._ownership(names)
         if is_garbage(ownership):
-            self.held_back = None
+            self.copy_warning = None
             return None
         if ownership is StorageOwnership.FOREIGN:
             return "the bucket does not belong to this node: check --s3"
@@ -132,12 +132,12 @@ class Claim:
             if marks - self._find_recorded_marks(marks)
             else "this database was at another server or address before, and may be a copy"
         )
-        self.held_back = (
+        self.copy_warning = (
             f"{what}, so no data is removed from the bucket. Stop the copy that should not "
             "continue, then remove its marks from the bucket: "
             f"{', '.join(f'{_FOLDER}/{name}' for name in others)}"
         )
-        return self.held_back
+        return self.copy_warning
 
     def confirm(self) -> None:
         """Check that the latest upload went to the folder that the node claimed.
@@ -171,7 +171,7 @@ class Claim:
         if self.renew() is StorageOwnership.COPIED:
             log.warning("removing data from the bucket is suspended", reason=self.removal_blocker())
         else:
-            self.held_back = None
+            self.copy_warning = None
 
     def renew(self) -> StorageOwnership:
         """Write a new mark unless this database is a copy. Return the ownership."""
