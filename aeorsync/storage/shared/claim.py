@@ -139,7 +139,7 @@ class Claim:
         )
         return self.copy_warning
 
-    def confirm(self) -> None:
+    def confirm_upload_target(self) -> None:
         """Check that the latest upload went to the folder that the node claimed.
 
         Raises `UnavailableError` if it did not, or if that cannot be determined.

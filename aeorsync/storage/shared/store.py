@@ -101,7 +101,7 @@ class SharedStore(MovableRecords, Chunks):
         self._require_empty_bucket = partial(require_unused, objects)
         self._postgres = Postgres(conninfo, wall, self._require_empty_bucket)
         self._claim = Claim(self, self._postgres, objects, wall)
-        self._packs = ObjectPacks(objects, self._announce, self._claim.confirm)
+        self._packs = ObjectPacks(objects, self._announce, self._claim.confirm_upload_target)
         self._pack_presence = PackPresenceCache(self._packs, wall)
         self._pending = PendingChunks(self._packs, wall)
         self._ahead = {}
@@ -257,7 +257,7 @@ class SharedStore(MovableRecords, Chunks):
 
     def _renew_claim(self) -> None:
         try:
-            self._claim.confirm()  # marking the wrong bucket would claim it
+            self._claim.confirm_upload_target()  # marking the wrong bucket would claim it
             self._claim.mark()
         except AeorError as error:
             log.warning(
