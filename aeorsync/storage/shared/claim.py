@@ -157,7 +157,7 @@ class Claim:
             f"object {_FOLDER}/{self._node} there"
         )
 
-    def is_due(self) -> bool:
+    def is_mark_due(self) -> bool:
         """Return whether a new mark is due. Returns True once per hour."""
         with self._turn:
             now = self._wall.monotonic()
@@ -209,7 +209,7 @@ class Claim:
         try:
             if not self.is_claimed(packs, known_packs):
                 self._bucket.put(f"{_FOLDER}/{self._node}", b"")
-            if self.is_due():
+            if self.is_mark_due():
                 self.mark()
         except UnavailableError as error:
             log.warning("this process is starting without the bucket", reason=error.message)

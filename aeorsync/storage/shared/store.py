@@ -251,7 +251,7 @@ class SharedStore(MovableRecords, Chunks):
         # process still reports their chunks as stored to a client that retries the upload.
         if (synced := self._pending.select_index_batch(())).placed:
             self._index(synced)
-        if url and found[0] is None and self._claim.is_due():
+        if url and found[0] is None and self._claim.is_mark_due():
             threads.worker_pool().submit(self._renew_claim)
         return found[0]
 

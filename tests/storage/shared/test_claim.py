@@ -276,7 +276,7 @@ def test_mark_is_due_once_per_hour(real: SharedStore) -> None:
     marks = claim.Claim(real, real._postgres, Calls(Bucket()), clock)
     due = []
     for minute in range(150):
-        if marks.is_due():
+        if marks.is_mark_due():
             due.append(minute)
         clock.now += 60_000
     assert due == [0, 60, 120]
