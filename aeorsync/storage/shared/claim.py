@@ -166,7 +166,7 @@ class Claim:
             self._due = now + _EVERY_S
         return True
 
-    def mark(self) -> None:
+    def renew_mark_or_warn(self) -> None:
         """Write a new mark, and log a warning if another copy of the database has one."""
         if self.renew() is StorageOwnership.COPIED:
             log.warning("removing data from the bucket is suspended", reason=self.removal_blocker())
@@ -210,7 +210,7 @@ class Claim:
             if not self.is_claimed(packs, known_packs):
                 self._bucket.put(f"{_FOLDER}/{self._node}", b"")
             if self.is_mark_due():
-                self.mark()
+                self.renew_mark_or_warn()
         except UnavailableError as error:
             log.warning("this process is starting without the bucket", reason=error.message)
             return

@@ -258,7 +258,7 @@ class SharedStore(MovableRecords, Chunks):
     def _renew_claim(self) -> None:
         try:
             self._claim.confirm_upload_target()  # marking the wrong bucket would claim it
-            self._claim.mark()
+            self._claim.renew_mark_or_warn()
         except AeorError as error:
             log.warning(
                 "the ownership mark could not be written to the bucket", reason=error.message

@@ -129,7 +129,7 @@ def remove_marks(place: Place, said: str) -> None:
 def mark_again(*stores: SharedStore) -> None:
     """Write the next hourly mark for each running process."""
     for store in stores:
-        store._claim.mark()
+        store._claim.renew_mark_or_warn()
 
 
 def throw_away(store: SharedStore) -> None:
