@@ -168,12 +168,12 @@ class Claim:
 
     def renew_mark_or_warn(self) -> None:
         """Write a new mark, and log a warning if another copy of the database has one."""
-        if self.renew() is StorageOwnership.COPIED:
+        if self.renew_mark() is StorageOwnership.COPIED:
             log.warning("removing data from the bucket is suspended", reason=self.removal_blocker())
         else:
             self.copy_warning = None
 
-    def renew(self) -> StorageOwnership:
+    def renew_mark(self) -> StorageOwnership:
         """Write a new mark unless this database is a copy. Return the ownership."""
         marks = self._marks(self._names())
         known = self._known(marks)
