@@ -93,7 +93,7 @@ class Claim:
         self._wall = wall
         self._own: str | None = None
         self._due = 0.0
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
 
     @property
     def _node(self) -> int:
@@ -159,7 +159,7 @@ class Claim:
 
     def is_mark_due(self) -> bool:
         """Return whether a new mark is due. Returns True once per hour."""
-        with self._turn:
+        with self._lock:
             now = self._wall.monotonic()
             if now < self._due:
                 return False
