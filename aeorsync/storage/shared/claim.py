@@ -102,7 +102,7 @@ class Claim:
     def look(self) -> StorageOwnership:
         """Return the current ownership of the bucket folder."""
         try:
-            names = self._names()
+            names = self._list_object_names()
         except UnavailableError:
             return StorageOwnership.UNKNOWN
         return self._ownership(names)
@@ -116,7 +116,7 @@ class Claim:
     def removal_blocker(self) -> str | None:
         """Return why deleting from the bucket is unsafe, or None if it is safe."""
         try:
-            names = self._names()
+            names = self._list_object_names()
         except UnavailableError as error:
             return error.message
         ownership = self._ownership(names)
@@ -175,7 +175,7 @@ class Claim:
 
     def renew_mark(self) -> StorageOwnership:
         """Write a new mark unless this database is a copy. Return the ownership."""
-        marks = self._marks(self._names())
+        marks = self._marks(self._list_object_names())
         known = self._known(marks)
         is_copy = not self._is_at_recorded_location() or self._was_replaced(marks)
         if marks - known and self._own is None and is_copy:
@@ -223,7 +223,7 @@ class Claim:
         ``known_packs`` lists some packs that must exist, if the database knows any. Raises
         `CorruptError` if the folder is the wrong one.
         """
-        node, names = self._node, self._names()
+        node, names = self._node, self._list_object_names()
         owners = {name for name in names if name.isdecimal()}
         if str(node) in owners:
             return True
@@ -237,7 +237,7 @@ class Claim:
             )
         return False
 
-    def _names(self) -> set[str]:
+    def _list_object_names(self) -> set[str]:
         return {found["path"].rpartition("/")[2] for found in self._bucket.list(_FOLDER)}
 
     def _marks(self, names: Collection[str]) -> set[str]:
