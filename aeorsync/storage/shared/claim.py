@@ -108,7 +108,7 @@ class Claim:
         return self._ownership(names)
 
     def _ownership(self, names: Collection[str]) -> StorageOwnership:
-        marks = self._marks(names)
+        marks = self._filter_node_marks(names)
         return determine_ownership(
             marks, self._known(marks), is_named=bool(marks) or str(self._node) in names
         )
@@ -125,7 +125,7 @@ class Claim:
             return None
         if ownership is StorageOwnership.FOREIGN:
             return "the bucket does not belong to this node: check --s3"
-        marks = self._marks(names)
+        marks = self._filter_node_marks(names)
         others = sorted(marks - self._known(marks))
         what = (
             "another copy of this node's database uses the same folder of the bucket"
@@ -175,7 +175,7 @@ class Claim:
 
     def renew_mark(self) -> StorageOwnership:
         """Write a new mark unless this database is a copy. Return the ownership."""
-        marks = self._marks(self._list_object_names())
+        marks = self._filter_node_marks(self._list_object_names())
         known = self._known(marks)
         is_copy = not self._is_at_recorded_location() or self._was_replaced(marks)
         if marks - known and self._own is None and is_copy:
@@ -240,7 +240,7 @@ class Claim:
     def _list_object_names(self) -> set[str]:
         return {found["path"].rpartition("/")[2] for found in self._bucket.list(_FOLDER)}
 
-    def _marks(self, names: Collection[str]) -> set[str]:
+    def _filter_node_marks(self, names: Collection[str]) -> set[str]:
         return {name for name in names if name.startswith(f"{self._node}-")}
 
     def _known(self, marks: Collection[str]) -> set[str]:
