@@ -110,7 +110,7 @@ class Claim:
     def _ownership(self, names: Collection[str]) -> StorageOwnership:
         marks = self._filter_node_marks(names)
         return determine_ownership(
-            marks, self._known(marks), is_named=bool(marks) or str(self._node) in names
+            marks, self._recognized_marks(marks), is_named=bool(marks) or str(self._node) in names
         )
 
     def removal_blocker(self) -> str | None:
@@ -126,7 +126,7 @@ class Claim:
         if ownership is StorageOwnership.FOREIGN:
             return "the bucket does not belong to this node: check --s3"
         marks = self._filter_node_marks(names)
-        others = sorted(marks - self._known(marks))
+        others = sorted(marks - self._recognized_marks(marks))
         what = (
             "another copy of this node's database uses the same folder of the bucket"
             if marks - self._find_recorded_marks(marks)
@@ -176,7 +176,7 @@ class Claim:
     def renew_mark(self) -> StorageOwnership:
         """Write a new mark unless this database is a copy. Return the ownership."""
         marks = self._filter_node_marks(self._list_object_names())
-        known = self._known(marks)
+        known = self._recognized_marks(marks)
         is_copy = not self._is_at_recorded_location() or self._was_replaced(marks)
         if marks - known and self._own is None and is_copy:
             return StorageOwnership.COPIED
@@ -243,7 +243,7 @@ class Claim:
     def _filter_node_marks(self, names: Collection[str]) -> set[str]:
         return {name for name in names if name.startswith(f"{self._node}-")}
 
-    def _known(self, marks: Collection[str]) -> set[str]:
+    def _recognized_marks(self, marks: Collection[str]) -> set[str]:
         return (
             self._find_recorded_marks(marks)
             if marks and self._is_at_recorded_location()
