@@ -177,7 +177,7 @@ class Claim:
         """Write a new mark unless this database is a copy. Return the ownership."""
         marks = self._filter_node_marks(self._list_object_names())
         known = self._recognized_marks(marks)
-        is_copy = not self._is_at_recorded_location() or self._was_replaced(marks)
+        is_copy = not self._is_at_recorded_location() or self._is_newest_mark_missing(marks)
         if marks - known and self._own is None and is_copy:
             return StorageOwnership.COPIED
         fresh, before = f"{self._node}-{randomness.nonzero(63):016x}", self._own
@@ -258,7 +258,7 @@ class Claim:
         """Return whether the database has not moved, or moved while this process used it."""
         return self._own is not None or is_at_recorded_location(self._store, self._postgres)
 
-    def _was_replaced(self, marks: Collection[str]) -> bool:
+    def _is_newest_mark_missing(self, marks: Collection[str]) -> bool:
         """Return whether this database's newest mark is missing from the bucket."""
         query = "SELECT name FROM marks WHERE is_there ORDER BY made DESC LIMIT 1"
         return any(name not in marks for (name,) in self._postgres.rows(query))
