@@ -286,7 +286,7 @@ class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
     run: str
     addresses: tuple[str, ...]
 
-    def has(self, found: "DatabaseLocation") -> bool:
+    def matches(self, found: "DatabaseLocation") -> bool:
         """Return whether a detected location matches this recorded location."""
         is_known = self.run == found.run or set(found.addresses) <= set(self.addresses)
         return self.server == found.server and is_known
@@ -299,7 +299,7 @@ _HOME: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation))
 def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
     """Return whether the database is at its recorded location, or none is recorded."""
     known = _HOME.read(store)
-    return known is None or known.has(_detect_location(postgres))
+    return known is None or known.matches(_detect_location(postgres))
 
 
 def record_location(store: NoteStore, postgres: Postgres) -> None:

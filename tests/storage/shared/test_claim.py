@@ -215,7 +215,7 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
 def test_database_location_matches_by_address_or_server_start_time(
     found: DatabaseLocation, *, is_it: bool
 ) -> None:
-    assert DatabaseLocation("server", "run", ("a", "b")).has(found) is is_it
+    assert DatabaseLocation("server", "run", ("a", "b")).matches(found) is is_it
 
 
 def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
