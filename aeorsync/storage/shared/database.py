@@ -180,7 +180,7 @@ class Postgres:
         # Number of times the writer has connected. Each time, the server may have lost commits.
         self.connected = 0
         self._pause = threading.Event()  # never set; used only to sleep
-        self._places = threading.BoundedSemaphore(POOL)
+        self._pool_slots = threading.BoundedSemaphore(POOL)
         self._idle: list[Db] = []
         self._is_closed = False
 
@@ -290,7 +290,7 @@ class Postgres:
     @contextmanager
     def _connection(self) -> Iterator[Db]:
         """Borrow a connection from the pool."""
-        with self._places:
+        with self._pool_slots:
             try:
                 db = self._idle.pop()
             except IndexError:
