@@ -190,7 +190,7 @@ class Chunks(Records):
         intact = {name for name, chunk in found.items() if is_sound(chunk)}
         self._pending.drop(found.keys() - intact)
         # The bad read may have been transient. If the bucket does not respond, nothing is known.
-        self._packs.forget()
+        self._packs.clear_cache()
         read, _ = self._packs.read(locations)
         intact.update(name for name, chunk in read.items() if is_sound(chunk))
         damaged = {name: at for name, at in locations.items() if name not in intact}
@@ -320,7 +320,7 @@ class Chunks(Records):
 
     def _reindex_intact(self, locations: dict[bytes, Location]) -> set[bytes]:
         """Add chunks back to the index if they are intact at the given locations."""
-        self._packs.forget()
+        self._packs.clear_cache()
         read, _ = self._packs.read(locations)
         intact = {name: locations[name] for name, chunk in read.items() if is_sound(chunk)}
         if intact:

@@ -126,7 +126,7 @@ class ObjectPacks:
             try:
                 view = memoryview(self._ahead.read(first.pack, first.at, size))
                 if len(view) != size:
-                    self.forget()
+                    self.clear_cache()
                     view = memoryview(self._fetch(first.pack, first.at, size))
             except FileNotFoundError:
                 gone.update(name for name, _ in run)
@@ -138,7 +138,7 @@ class ObjectPacks:
                 read[name] = StoredChunk(name, at.codec, at.size, data)
         return read, gone
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the read-ahead cache, which may hold wrong data."""
         self._ahead.clear()
 

@@ -239,7 +239,7 @@ class MovableRecords:
     def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """See the contract."""
         if after == BEFORE_ALL:
-            self._packs.forget()  # a full scan must see the current contents
+            self._packs.clear_cache()  # a full scan must see the current contents
         query = (
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (%s, %s, %s)"
             " ORDER BY pack, at, id LIMIT %s"

@@ -188,6 +188,6 @@ def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
         assert first.missing([one.id]) == {one.id}
         keep(first, one)
 
-    with patch.object(late._packs, "forget", mend):
+    with patch.object(late._packs, "clear_cache", mend):
         late.quarantine([one.id])
     assert has_all(late, one)
