@@ -314,7 +314,7 @@ class Chunks(Records):
         locations: dict[bytes, Location] = {}
         for number, size in self._packs.sizes():
             with suppress(AeorError):
-                found = self._packs.index(number, size)
+                found = self._packs.read_index(number, size)
                 locations.update((name, found[name]) for name in wanted & found.keys())
         return self._reindex_intact(locations)
 

@@ -142,7 +142,7 @@ class ObjectPacks:
         """Clear the read-ahead cache, which may hold wrong data."""
         self._ahead.clear()
 
-    def index(self, number: int, size: int) -> dict[bytes, Location]:
+    def read_index(self, number: int, size: int) -> dict[bytes, Location]:
         """Return the chunk locations from a pack's own index.
 
         Raises `CorruptError` if the index is damaged.

@@ -36,9 +36,9 @@ def test_pack_contains_its_own_index(monkeypatch: pytest.MonkeyPatch) -> None:
     places, size = packs.put(chunks(300, 50))
     number = next(iter(places.values())).pack
     assert list(packs.sizes()) == [(number, size)]
-    assert packs.index(number, size) == places
+    assert packs.read_index(number, size) == places
     monkeypatch.setattr(module, "_GUESS", 100)
-    assert packs.index(number, size) == places
+    assert packs.read_index(number, size) == places
 
 
 def test_damaged_pack_index_is_never_accepted() -> None:
@@ -57,7 +57,7 @@ def test_damaged_pack_index_is_never_accepted() -> None:
             data[source.randrange(len(data))] ^= 1 << source.randrange(8)
         bucket.put(name, bytes(data))
         with suppress(CorruptError, UnavailableError):
-            assert packs.index(number, len(data)) == places
+            assert packs.read_index(number, len(data)) == places
 
 
 @patch.object(module, "BLOCK", 40_000)
