@@ -193,12 +193,12 @@ class _Block:
 
     def __init__(self, fetch: Callable[[], bytes]) -> None:
         self._fetch = fetch
-        self._coming: Future[bytes] = threads.worker_pool().submit(fetch)
+        self._future: Future[bytes] = threads.worker_pool().submit(fetch)
 
     @property
     def has_failed(self) -> bool:
-        return self._coming.done() and (
-            self._coming.cancelled() or self._coming.exception() is not None
+        return self._future.done() and (
+            self._future.cancelled() or self._future.exception() is not None
         )
 
     def get(self) -> bytes:
@@ -206,16 +206,16 @@ class _Block:
 
         Otherwise all workers could deadlock waiting for blocks.
         """
-        if self._coming.cancel():
+        if self._future.cancel():
             future: Future[bytes] = Future()
             future.set_running_or_notify_cancel()  # later callers wait for this fetch
-            self._coming = future
+            self._future = future
             try:
                 future.set_result(self._fetch())
             except BaseException as error:
                 future.set_exception(error)
                 raise
-        return self._coming.result()
+        return self._future.result()
 
 
 class ReadAhead:
