@@ -285,7 +285,7 @@ class PackPresenceCache:
         self._packs = packs
         self._wall = wall
         self._seen: dict[int, float] = {}
-        self._rests_until = 0.0
+        self._backoff_until = 0.0
 
     def missing(self, numbers: Collection[int]) -> set[int]:
         """Return the packs that the bucket reports as missing.
@@ -297,7 +297,7 @@ class PackPresenceCache:
         doubtful = [number for number in numbers if self._seen.get(number, since) <= since]
         gone: set[int] = set()
         for at in range(0, len(doubtful), _AT_ONCE):
-            if now < self._rests_until:
+            if now < self._backoff_until:
                 break
             checks = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
             with waiting_for_remote():
@@ -306,7 +306,7 @@ class PackPresenceCache:
             gone.update(number for number, is_there in results.items() if is_there is False)
             self._record_seen([number for number, is_there in results.items() if is_there], now)
             if len(results) < len(checks) or None in results.values():
-                self._rests_until = self._wall.monotonic() + _REST_S
+                self._backoff_until = self._wall.monotonic() + _REST_S
         return gone
 
     def _check_exists(self, number: int) -> Future[bool | None]:
