@@ -283,7 +283,7 @@ class Chunks(Records):
         if synced.small or synced.placed:
             now_ms = self._wall.now_ms()
             self._postgres.write(lambda db: write_chunks(db, synced, now_ms))
-            self._pending.record(synced)
+            self._pending.drop_indexed(synced)
 
     def compact(
         self,

@@ -1,7 +1,7 @@
 """Buffers chunks that were written to a shared store but are not indexed yet.
 
     put      buffers chunks in memory; the caller that fills a pack uploads it
-    sync     uploads the rest unless it is small; the store then indexes all and calls `record`
+    sync     uploads the rest unless it is small; the store then indexes all and calls `drop_indexed`
     choose   selects chunks for a commit without uploading, since a commit blocks other processes
 
 If the bucket rejects a pack, its chunks are stored in the database. Chunks that are not indexed
@@ -126,7 +126,7 @@ class PendingChunks:
                 small.update((name, group[name]) for name in names if name in group)
             return IndexBatch(small, dict(self._placed), dict(self._made))
 
-    def record(self, synced: IndexBatch) -> None:
+    def drop_indexed(self, synced: IndexBatch) -> None:
         """Drop the chunks that are now indexed."""
         self.drop([*synced.small, *synced.placed])
         with self._changed:

@@ -346,7 +346,7 @@ class SharedStore(MovableRecords, Chunks):
         except UnavailableError as error:
             raise UnavailableError(IN_DOUBT) from error
         self._adopt(done, self._postgres.rows)
-        self._pending.record(synced)
+        self._pending.drop_indexed(synced)
         return removed
 
     def _commit(
