@@ -57,7 +57,7 @@ class PendingChunks:
         self._held: dict[bytes, StoredChunk] = {}
         self._size = 0
         # Uploads in progress, by sequence number.
-        self._moving: dict[int, dict[bytes, StoredChunk]] = {}
+        self._uploading: dict[int, dict[bytes, StoredChunk]] = {}
         self._begun = 0
         self._placed: dict[bytes, Location] = {}
         self._made: dict[int, int] = {}
@@ -73,9 +73,9 @@ class PendingChunks:
         chunks are pending.
         """
         owned = [StoredChunk(c.id, c.codec, c.size, bytes(c.data)) for c in chunks]
-        if uploads and len(self._moving) >= _AT_ONCE:
+        if uploads and len(self._uploading) >= _AT_ONCE:
             with waiting_for_remote(), self._changed:
-                self._changed.wait_for(lambda: len(self._moving) < _AT_ONCE)
+                self._changed.wait_for(lambda: len(self._uploading) < _AT_ONCE)
         with self._changed:
             if uploads and self._size > _MOST:
                 raise _bucket_unavailable_error()
@@ -91,7 +91,7 @@ class PendingChunks:
     def get(self, name: bytes) -> StoredChunk | Location | None:
         """Return a pending chunk, or its location if it is already in a pack."""
         with self._changed:
-            for group in (self._held, *self._moving.values()):
+            for group in (self._held, *self._uploading.values()):
                 if name in group:
                     return group[name]
             return self._placed.get(name)
@@ -103,13 +103,13 @@ class PendingChunks:
         its limit. All chunks then stay pending.
         """
         with self._changed:
-            others = set(self._moving)
-            names = {name for group in (self._held, *self._moving.values()) for name in group}
+            others = set(self._uploading)
+            names = {name for group in (self._held, *self._uploading.values()) for name in group}
             number = 0 if self._size <= SMALL else self._start_upload_batch()
         if number:
             self._upload(number)
         with waiting_for_remote(), self._changed:
-            self._changed.wait_for(lambda: others.isdisjoint(self._moving))
+            self._changed.wait_for(lambda: others.isdisjoint(self._uploading))
         synced = self.select_index_batch(names)
         size = sum(len(chunk.data) for chunk in synced.small.values())
         if size > SMALL:
@@ -122,7 +122,7 @@ class PendingChunks:
         """Select the named chunks, uploaded or not, and the rest of the buffer if small."""
         with self._changed:
             small = dict(self._held) if self._size <= SMALL else {}
-            for group in (self._held, *self._moving.values()):
+            for group in (self._held, *self._uploading.values()):
                 small.update((name, group[name]) for name in names if name in group)
             return IndexBatch(small, dict(self._placed), dict(self._made))
 
@@ -144,13 +144,13 @@ class PendingChunks:
 
     def _start_upload_batch(self) -> int:
         self._begun += 1
-        self._moving[self._begun] = self._held
+        self._uploading[self._begun] = self._held
         self._held, self._size = {}, 0
         return self._begun
 
     def _upload(self, number: int) -> bool:
         """Upload a group of chunks as a pack; if that fails, put them back and return False."""
-        group = self._moving[number]
+        group = self._uploading[number]
         locations: dict[bytes, Location] = {}
         size = 0
         try:
@@ -164,7 +164,7 @@ class PendingChunks:
             self._rests_until = self._wall.monotonic() + _REST_S
         finally:
             with self._changed:
-                del self._moving[number]
+                del self._uploading[number]
                 if locations:
                     self._spared = 0
                     self._placed.update(locations)
