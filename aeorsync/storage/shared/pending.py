@@ -62,7 +62,7 @@ class PendingChunks:
         self._placed: dict[bytes, Location] = {}
         self._made: dict[int, int] = {}
         # When to retry the bucket, and how many bytes were stored in the database instead.
-        self._rests_until = 0.0
+        self._backoff_until = 0.0
         self._spared = 0
 
     def put(self, chunks: Sequence[StoredChunk], *, uploads: bool = True) -> bool:
@@ -154,14 +154,14 @@ class PendingChunks:
         locations: dict[bytes, Location] = {}
         size = 0
         try:
-            if self._wall.monotonic() >= self._rests_until:
+            if self._wall.monotonic() >= self._backoff_until:
                 locations, size = self._packs.put(list(group.values()))
         except UnavailableError as error:
             log.warning(
                 "the bucket rejected an upload; the chunks are stored in the database instead",
                 reason=error.message,
             )
-            self._rests_until = self._wall.monotonic() + _REST_S
+            self._backoff_until = self._wall.monotonic() + _REST_S
         finally:
             with self._changed:
                 del self._uploading[number]

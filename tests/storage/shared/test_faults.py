@@ -88,7 +88,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
             store.put_chunks(many(12, seed=2))
         with store.write_lock():
             commit(store, b"small")
-    store._pending._rests_until = 0
+    store._pending._backoff_until = 0
     store.flush()
     assert place.count("packs") == 1
 
