@@ -63,7 +63,7 @@ class PendingChunks:
         self._made: dict[int, int] = {}
         # When to retry the bucket, and how many bytes were stored in the database instead.
         self._backoff_until = 0.0
-        self._spared = 0
+        self._fallback_bytes = 0
 
     def put(self, chunks: Sequence[StoredChunk], *, uploads: bool = True) -> bool:
         """Add chunks to the buffer.
@@ -113,8 +113,8 @@ class PendingChunks:
         synced = self.select_index_batch(names)
         size = sum(len(chunk.data) for chunk in synced.small.values())
         if size > SMALL:
-            self._spared += size
-            if self._spared > SPARE:
+            self._fallback_bytes += size
+            if self._fallback_bytes > SPARE:
                 raise _bucket_unavailable_error()
         return synced
 
@@ -166,7 +166,7 @@ class PendingChunks:
             with self._changed:
                 del self._uploading[number]
                 if locations:
-                    self._spared = 0
+                    self._fallback_bytes = 0
                     self._placed.update(locations)
                     self._made[next(iter(locations.values())).pack] = size
                 else:
