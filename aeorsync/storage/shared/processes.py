@@ -64,7 +64,7 @@ class Processes:
             binary=True,
         )
 
-    def care(self, db: Db, *, is_grace_over: bool) -> str | None:
+    def acquire_leader_lease(self, db: Db, *, is_grace_over: bool) -> str | None:
         """Acquire or renew the leader lease, unless another process holds it.
 
         If ``is_grace_over`` is set, a lease holder without an advisory lock is considered dead and is
@@ -102,7 +102,7 @@ class CommitListener:
     Notifications are only hints: a server may drop them, and some databases do not support them.
     Callers must also poll periodically.
 
-    The connection also shows other processes that this process is alive. See `Processes.care`.
+    The connection also shows other processes that this process is alive. See `Processes.acquire_leader_lease`.
     """
 
     def __init__(self, conninfo: str, process: int) -> None:

@@ -243,7 +243,7 @@ class SharedStore(MovableRecords, Chunks):
 
         def work(db: Db) -> None:
             self._processes.beat(db, seq if oldest is None else min(seq, oldest), url)
-            found[0] = self._processes.care(db, is_grace_over=now >= self._calm_at) if url else None
+            found[0] = self._processes.acquire_leader_lease(db, is_grace_over=now >= self._calm_at) if url else None
 
         self._postgres.write(work)
         self._heard_at = now
