@@ -51,7 +51,7 @@ class Processes:
         )
         db.execute(f"DELETE FROM processes WHERE NOT {_LIVE}")  # noqa: S608 - our own words
 
-    def remove_nodes(self, db: Db, oldest: int | None) -> Cursor[tuple[Any, ...]]:
+    def remove_unused_tree_nodes(self, db: Db, oldest: int | None) -> Cursor[tuple[Any, ...]]:
         """Delete tree nodes that no process needs. The returned cursor yields their names.
 
         ``oldest`` is the ``seq`` of the oldest head that this process reads, or None if it reads

@@ -365,7 +365,7 @@ class SharedStore(MovableRecords, Chunks):
         begun = number if is_new else self._newest.begun
         done = PublishedHead(number, begun, self._newest.epoch, commit.after)
         with db.pipeline():  # one round trip
-            removed = self._processes.remove_nodes(db, self.pins.oldest())
+            removed = self._processes.remove_unused_tree_nodes(db, self.pins.oldest())
             write_chunks(db, synced, self._wall.now_ms())
             write_commit(db, commit)
             publish(db, done, token)
