@@ -111,7 +111,7 @@ class LeaderElection:
         loop, notified = asyncio.get_running_loop(), asyncio.Event()
 
         def take() -> None:
-            if listener.take():
+            if listener.consume_notifications():
                 notified.set()
             if not listener.is_open:
                 loop.remove_reader(listener.fileno())

@@ -123,7 +123,7 @@ class CommitListener:
         """Return the descriptor that becomes readable when a notification arrives."""
         return self._file
 
-    def take(self) -> bool:
+    def consume_notifications(self) -> bool:
         """Consume notifications. Return True on another's commit or a lost connection."""
         has_commit = False
         try:
