@@ -150,7 +150,7 @@ class Records:
 
     def seq_of_root(self, root: bytes) -> int | None:
         """See the contract."""
-        found: int | None = self._one("SELECT max(seq) FROM heads WHERE root = %s", root)
+        found: int | None = self._fetch_value("SELECT max(seq) FROM heads WHERE root = %s", root)
         return found
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
@@ -167,7 +167,7 @@ class Records:
     def note(self, space: str, name: str) -> bytes | None:
         """See the contract."""
         query = "SELECT value FROM notes WHERE space = %s AND name = %s"
-        found: bytes | None = self._one(query, space, name)
+        found: bytes | None = self._fetch_value(query, space, name)
         return found
 
     def notes(self, space: str) -> dict[str, bytes]:
@@ -208,7 +208,7 @@ class Records:
             return [("feed", f"{last - first + 1 - count} rows of the feed are missing")]
         return []
 
-    def _one(self, query: str, *values: object) -> Any:  # noqa: ANN401 - any column
+    def _fetch_value(self, query: str, *values: object) -> Any:  # noqa: ANN401 - any column
         rows = self._postgres.rows(query, values)
         return rows[0][0] if rows else None
 
