@@ -84,7 +84,7 @@ class Records:
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
     _postgres: Postgres
-    _ahead: dict[bytes, bytes]
+    _prefetched: dict[bytes, bytes]
     """Prefetched tree nodes that are about to be read."""
 
     def head(self) -> Head:
@@ -93,15 +93,15 @@ class Records:
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         """See the contract."""
-        body = self._ahead.pop(name, None)
+        body = self._prefetched.pop(name, None)
         if body is None:
             condition, values = match_ids([name, *following])
             query = f"SELECT name, body FROM nodes WHERE name{condition}"  # noqa: S608
             found = dict(self._postgres.rows(query, values))
             body = found.pop(name, None)
-            if len(self._ahead) > _AHEAD:
-                self._ahead = {}
-            self._ahead.update((at, other) for at, other in found.items() if node_id(other) == at)
+            if len(self._prefetched) > _AHEAD:
+                self._prefetched = {}
+            self._prefetched.update((at, other) for at, other in found.items() if node_id(other) == at)
         if body is None:
             raise CorruptError(f"tree node {name.hex()} is missing")
         return body

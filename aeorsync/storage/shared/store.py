@@ -104,7 +104,7 @@ class SharedStore(MovableRecords, Chunks):
         self._packs = ObjectPacks(objects, self._announce, self._claim.confirm_upload_target)
         self._pack_presence = PackPresenceCache(self._packs, wall)
         self._pending = PendingChunks(self._packs, wall)
-        self._ahead = {}
+        self._prefetched = {}
         # Whether the database lost commits that this process had seen, as after a failover to a
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
         self.has_lost = False
