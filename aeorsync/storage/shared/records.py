@@ -232,7 +232,7 @@ class MovableRecords:
         """See the contract."""
         raise NotImplementedError
 
-    def forget_head(self) -> None:
+    def invalidate_cached_head(self) -> None:
         """Forget the cached head, so that the database's newest head is adopted."""
         raise NotImplementedError
 
@@ -268,7 +268,7 @@ class MovableRecords:
         """See `Movable`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace(db, metadata))
-        self.forget_head()
+        self.invalidate_cached_head()
         self.refresh_head()
 
 

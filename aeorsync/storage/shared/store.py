@@ -218,7 +218,7 @@ class SharedStore(MovableRecords, Chunks):
                 self._epochs = epochs
                 self._newest = found
 
-    def forget_head(self) -> None:
+    def invalidate_cached_head(self) -> None:
         """Forget the cached head, because the database contents were replaced."""
         self._newest = self._newest._replace(number=-1, epoch=0)
 
