@@ -30,7 +30,7 @@ from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.notes import Notes, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
-_LITTLE: Final = 64 << 10
+_SMALL_WRITE_BYTES: Final = 64 << 10
 _UNREAD: Final = Notes(UNREAD.space, msgpack_encoding(Location))
 _PLACES: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
@@ -92,7 +92,7 @@ class Chunks(Records):
             fresh = self.touch([chunk.id for chunk in chunks])
             chunks = [chunk for chunk in chunks if chunk.id in fresh]
         # Small writes never wait for the bucket, even if other writers have nearly filled a pack.
-        is_large = sum(len(chunk.data) for chunk in chunks) > _LITTLE
+        is_large = sum(len(chunk.data) for chunk in chunks) > _SMALL_WRITE_BYTES
         if chunks and self._pending.put(chunks, uploads=is_large and not self._holds_write_lock):
             self.flush()
 
