@@ -32,7 +32,7 @@ from aeorsync.storage.store.packs import Location
 
 _SMALL_WRITE_BYTES: Final = 64 << 10
 _UNREAD: Final = Notes(UNREAD.space, msgpack_encoding(Location))
-_PLACES: Final = (
+_SELECT_LOCATIONS: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"
 )
@@ -264,7 +264,7 @@ class Chunks(Records):
                     locations[name] = location
         condition, values = match_ids(rest)
         for name, pack, at, stored, size, codec, data in (
-            self._postgres.rows(_PLACES + condition, values) if rest else ()
+            self._postgres.rows(_SELECT_LOCATIONS + condition, values) if rest else ()
         ):
             if pack:
                 locations[name] = Location(pack, at, stored, size, codec)
@@ -337,7 +337,7 @@ class Chunks(Records):
 
 def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
     """Delete chunks that are damaged in the database. Return damaged and unknown ids."""
-    query = f"{_PLACES} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
+    query = f"{_SELECT_LOCATIONS} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
     damaged, intact = [], set()
     for name, pack, _, _, size, codec, data in db.execute(query, (list(ids),), binary=True):
         if pack or (data is not None and is_sound(StoredChunk(name, codec, size, data))):
