@@ -36,7 +36,7 @@ _SELECT_LOCATIONS: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"
 )
-_FORGET: Final = (
+_DELETE_CHUNKS: Final = (
     "DELETE FROM chunks WHERE (id, pack) IN (SELECT * FROM unnest(%b::bytea[], %b::bigint[]))"
 )
 
@@ -220,7 +220,7 @@ class Chunks(Records):
         self._pending.drop([name for name, at in locations.items() if self._pending.get(name) == at])
 
         def work(db: Db) -> None:
-            db.execute(_FORGET, (list(locations), [at.pack for at in locations.values()]))
+            db.execute(_DELETE_CHUNKS, (list(locations), [at.pack for at in locations.values()]))
             lost = _remove_damaged(db, others)
             for name, location in locations.items():
                 write_note(db, *_UNREAD.at(name.hex()).row(location))
