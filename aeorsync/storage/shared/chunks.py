@@ -40,7 +40,7 @@ _DELETE_CHUNKS: Final = (
     "DELETE FROM chunks WHERE (id, pack) IN (SELECT * FROM unnest(%b::bytea[], %b::bigint[]))"
 )
 
-_USE: Final = """
+_SELECT_SPARSE_PACKS: Final = """
 SELECT number, packs.size, sum(stored)::bigint AS used FROM packs JOIN chunks ON pack = number
 WHERE dead IS NULL AND made < now() - interval '1 hour'
 GROUP BY number HAVING sum(stored) <= packs.size * (1 - %s::float8)
@@ -387,7 +387,7 @@ class PackCompactor:
     def estimate(self, garbage: float) -> CompactionResult:
         """Return what `run` would do."""
         due = self._expired_packs().values()
-        rows = self._postgres.rows(_USE, (garbage,))
+        rows = self._postgres.rows(_SELECT_SPARSE_PACKS, (garbage,))
         moved = sum(used for _, _, used in rows)
         later = 0 if self._days else sum(size for _, size, _ in rows) - moved
         return CompactionResult(len(due) + len(rows), moved, sum(due) + later)
@@ -399,7 +399,7 @@ class PackCompactor:
         """
         done = self._remove_expired_packs(CompactionResult())
         try:
-            for number, _, used in self._postgres.rows(_USE, (garbage,)):
+            for number, _, used in self._postgres.rows(_SELECT_SPARSE_PACKS, (garbage,)):
                 if not should_continue():
                     return done
                 damaged = (*done.damaged, *self._evacuate_pack(number))
@@ -419,7 +419,7 @@ class PackCompactor:
                 reason=error.message,
                 hint=_HINT,
             )
-            if self._postgres.rows(_USE, (garbage,)):
+            if self._postgres.rows(_SELECT_SPARSE_PACKS, (garbage,)):
                 done = replace(
                     done,
                     held_back="the remaining packs will be rewritten when there is free space",
