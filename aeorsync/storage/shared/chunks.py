@@ -50,7 +50,7 @@ _UNUSED: Final = (
     "(dead IS NOT NULL OR made < now() - interval '1 hour')"
     " AND NOT EXISTS (SELECT 1 FROM chunks WHERE pack = number)"
 )
-_DUE: Final = f"""
+_SELECT_EXPIRED_PACKS: Final = f"""
 SELECT number, size FROM packs WHERE {_UNUSED} AND coalesce(dead, now())
 <= now() - make_interval(days => CASE size WHEN 0 THEN {BACKUP_DAYS} ELSE %s END)
 """  # noqa: S608 - our own words
@@ -475,7 +475,7 @@ class PackCompactor:
 
     def _expired_packs(self) -> dict[int, int]:
         """Return the sizes of the packs that are no longer needed, by pack number."""
-        found = dict(self._postgres.rows(_DUE, (self._days,)))
+        found = dict(self._postgres.rows(_SELECT_EXPIRED_PACKS, (self._days,)))
         # Checked after the query: a reader may have just failed to read a pack's last chunks.
         spared = self._spared() if found else ()
         return {number: size for number, size in found.items() if number not in spared}
