@@ -65,7 +65,7 @@ _HINT: Final = (
 log = get_logger(__name__)
 
 
-class Chunks(Records):
+class SharedChunkStore(Records):
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
     _lock_holder = 0

@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.chunks import Chunks
+from aeorsync.storage.shared.chunks import SharedChunkStore
 from aeorsync.storage.shared.claim import Claim, require_unused
 from aeorsync.storage.shared.database import (
     IN_DOUBT,
@@ -71,7 +71,7 @@ _EPOCHS: Final = "SELECT epoch, seq FROM epochs ORDER BY number DESC LIMIT %s"
 log = get_logger(__name__)
 
 
-class SharedStore(MovableRecords, Chunks):
+class SharedStore(MovableRecords, SharedChunkStore):
     """See `storage.store.base.Store`."""
 
     is_shared = True
