@@ -10,7 +10,7 @@ from aeorsync.core.storage_ownership import StorageOwnership, is_garbage, is_los
 from aeorsync.errors import AeorError, FullError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.shared.claim import Claim
+from aeorsync.storage.shared.claim import BucketClaim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import PACK, IndexBatch, PendingChunks
@@ -77,7 +77,7 @@ class SharedChunkStore(Records):
     _wall: WallClock
     _packs: ObjectPacks
     _pack_presence: PackPresenceCache
-    _claim: Claim
+    _claim: BucketClaim
     _pending: PendingChunks
 
     def head(self) -> Head:

@@ -81,7 +81,7 @@ def require_unused(bucket: Bucket) -> None:
         )
 
 
-class Claim:
+class BucketClaim:
     """Checks and records the ownership of the bucket folder. Thread-safe."""
 
     def __init__(self, store: Store, postgres: Postgres, bucket: Bucket, wall: WallClock) -> None:

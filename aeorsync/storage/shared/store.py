@@ -22,7 +22,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import SharedChunkStore
-from aeorsync.storage.shared.claim import Claim, require_unused
+from aeorsync.storage.shared.claim import BucketClaim, require_unused
 from aeorsync.storage.shared.database import (
     IN_DOUBT,
     Db,
@@ -100,7 +100,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         objects = Bucket(bucket)
         self._require_empty_bucket = partial(require_unused, objects)
         self._postgres = Postgres(conninfo, wall, self._require_empty_bucket)
-        self._claim = Claim(self, self._postgres, objects, wall)
+        self._claim = BucketClaim(self, self._postgres, objects, wall)
         self._packs = ObjectPacks(objects, self._announce, self._claim.confirm_upload_target)
         self._pack_presence = PackPresenceCache(self._packs, wall)
         self._pending = PendingChunks(self._packs, wall)

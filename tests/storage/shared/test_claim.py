@@ -273,7 +273,7 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
 
 def test_mark_is_due_once_per_hour(real: SharedStore) -> None:
     clock = FakeClock()
-    marks = claim.Claim(real, real._postgres, Calls(Bucket()), clock)
+    marks = claim.BucketClaim(real, real._postgres, Calls(Bucket()), clock)
     due = []
     for minute in range(150):
         if marks.is_mark_due():
