@@ -292,24 +292,24 @@ class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
         return self.server == found.server and is_known
 
 
-_HOME: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation))
+_RECORDED_LOCATION: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation))
 """A local record that is not copied when the data is moved."""
 
 
 def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
     """Return whether the database is at its recorded location, or none is recorded."""
-    known = _HOME.read(store)
+    known = _RECORDED_LOCATION.read(store)
     return known is None or known.matches(_detect_location(postgres))
 
 
 def record_location(store: NoteStore, postgres: Postgres) -> None:
     """Record the current location of the database."""
-    known, now = _HOME.read(store), _detect_location(postgres)
+    known, now = _RECORDED_LOCATION.read(store), _detect_location(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
         now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MOST])
     if now != known:
-        _HOME.write(store, now)
+        _RECORDED_LOCATION.write(store, now)
 
 
 def _detect_location(postgres: Postgres) -> DatabaseLocation:
