@@ -59,7 +59,7 @@ _LEFT_DAYS: Final = 30
 log = get_logger(__name__)
 
 
-_MOST: Final = 20
+_MAX_ADDRESSES: Final = 20
 _MAY: Final = "SELECT has_function_privilege('pg_control_system()', 'execute')"
 _INSTALLATION: Final = "(SELECT system_identifier FROM pg_control_system())"
 _ASK: Final = (
@@ -307,7 +307,7 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
     known, now = _RECORDED_LOCATION.read(store), _detect_location(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
-        now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MOST])
+        now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MAX_ADDRESSES])
     if now != known:
         _RECORDED_LOCATION.write(store, now)
 
