@@ -60,7 +60,7 @@ log = get_logger(__name__)
 
 
 _MAX_ADDRESSES: Final = 20
-_MAY: Final = "SELECT has_function_privilege('pg_control_system()', 'execute')"
+_MAY_READ_CONTROL_DATA: Final = "SELECT has_function_privilege('pg_control_system()', 'execute')"
 _INSTALLATION: Final = "(SELECT system_identifier FROM pg_control_system())"
 _ASK: Final = (
     "SELECT concat_ws('/', {}, (SELECT oid FROM pg_database WHERE datname = current_database()),"
@@ -313,7 +313,7 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
 
 
 def _detect_location(postgres: Postgres) -> DatabaseLocation:
-    ((may_ask,),) = postgres.rows(_MAY)  # some hosting providers forbid this function
+    ((may_ask,),) = postgres.rows(_MAY_READ_CONTROL_DATA)  # some hosting providers forbid this function
     ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
     is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))
