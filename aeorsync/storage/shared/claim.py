@@ -62,7 +62,7 @@ log = get_logger(__name__)
 _MAX_ADDRESSES: Final = 20
 _MAY_READ_CONTROL_DATA: Final = "SELECT has_function_privilege('pg_control_system()', 'execute')"
 _INSTALLATION: Final = "(SELECT system_identifier FROM pg_control_system())"
-_ASK: Final = (
+_SELECT_LOCATION: Final = (
     "SELECT concat_ws('/', {}, (SELECT oid FROM pg_database WHERE datname = current_database()),"
     " current_schema()::regnamespace::oid), extract(epoch from pg_postmaster_start_time())::text"
 )
@@ -314,7 +314,7 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
 
 def _detect_location(postgres: Postgres) -> DatabaseLocation:
     ((may_ask,),) = postgres.rows(_MAY_READ_CONTROL_DATA)  # some hosting providers forbid this function
-    ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
+    ((server, run),) = postgres.rows(_SELECT_LOCATION.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
     is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))
     machine = socket.gethostname() if is_here else ""
