@@ -23,7 +23,7 @@ A database is treated as a copy if it starts at another location or finds that i
 gone. A copy writes no marks and does not affect the original. If a database is at its recorded
 location and finds its newest mark next to an unknown mark, either database could be the copy. Both
 then write marks, and neither deletes anything until an operator stops one and deletes its marks. A
-process leaves its predecessor's last mark in place for `_LEFT_DAYS`, so this also works for a
+process leaves its predecessor's last mark in place for `_MARK_RETENTION_DAYS`, so this also works for a
 database that was stopped for days.
 """
 
@@ -55,7 +55,7 @@ _CLAIMED: Final = Note(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""
 _FOLDER: Final = "node"
 _EVERY_S: Final = 3600
-_LEFT_DAYS: Final = 30
+_MARK_RETENTION_DAYS: Final = 30
 log = get_logger(__name__)
 
 
@@ -186,7 +186,7 @@ class BucketClaim:
         self._write("UPDATE marks SET is_there = true WHERE name = %s", fresh)
         self._own = fresh
         record_location(self._store, self._postgres)
-        query = f"SELECT name FROM marks WHERE made < now() - interval '{_LEFT_DAYS} days'"  # noqa: S608
+        query = f"SELECT name FROM marks WHERE made < now() - interval '{_MARK_RETENTION_DAYS} days'"  # noqa: S608
         old = {name for (name,) in self._postgres.rows(query)}
         gone = (known & old) | ({before} if before else set())
         if gone:
