@@ -54,7 +54,7 @@ from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""
 _FOLDER: Final = "node"
-_EVERY_S: Final = 3600
+_MARK_INTERVAL_S: Final = 3600
 _MARK_RETENTION_DAYS: Final = 30
 log = get_logger(__name__)
 
@@ -163,7 +163,7 @@ class BucketClaim:
             now = self._wall.monotonic()
             if now < self._due:
                 return False
-            self._due = now + _EVERY_S
+            self._due = now + _MARK_INTERVAL_S
         return True
 
     def renew_mark_or_warn(self) -> None:
