@@ -29,7 +29,7 @@ Values: TypeAlias = Sequence[object] | Mapping[str, object]
 
 POOL: Final = 8
 """Number of pooled connections, used for everything except commits."""
-PATIENCE_S: Final = 20.0
+RETRY_TIMEOUT_S: Final = 20.0
 """How long a request waits for an unresponsive database."""
 IN_DOUBT: Final = (
     "the database connection was lost during this write: check whether the change was applied"
@@ -267,11 +267,11 @@ class Postgres:
                 self._drop_writer()
 
     def run_with_retries(self, work: Callable[[], T]) -> T:
-        """Run ``work``, retrying for up to `PATIENCE_S` while the database is unavailable.
+        """Run ``work``, retrying for up to `RETRY_TIMEOUT_S` while the database is unavailable.
 
         Raises `UnavailableError` on timeout.
         """
-        until = self._wall.monotonic() + PATIENCE_S
+        until = self._wall.monotonic() + RETRY_TIMEOUT_S
         while True:
             try:
                 return work()

@@ -143,7 +143,7 @@ def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
             db.execute("SELECT 1")
 
     told = "check whether the change was applied" if is_sent else "nothing was changed"
-    monkeypatch.setattr(database, "PATIENCE_S", 0)
+    monkeypatch.setattr(database, "RETRY_TIMEOUT_S", 0)
     with pytest.raises(UnavailableError, match=told):
         store._postgres.write(work)
 

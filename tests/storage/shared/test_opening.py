@@ -104,7 +104,7 @@ def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server)
 def test_missing_database_raises_a_retryable_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(database, "PATIENCE_S", 0)
+    monkeypatch.setattr(database, "RETRY_TIMEOUT_S", 0)
     place = SharedStoreLocation(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
     with pytest.raises(UnavailableError, match="the database does not respond") as failed:
         open_store(place, None)
