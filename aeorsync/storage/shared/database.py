@@ -35,7 +35,7 @@ IN_DOUBT: Final = (
     "the database connection was lost during this write: check whether the change was applied"
 )
 _PAUSE_S: Final = 0.1
-_AWAY: Final = (
+_CONNECTION_ERRORS: Final = (
     psycopg.OperationalError,
     psycopg.InterfaceError,
     errors.IdleInTransactionSessionTimeout,
@@ -195,7 +195,7 @@ class Postgres:
         try:
             begin()
         except psycopg.Error as error:
-            if isinstance(error, _AWAY):
+            if isinstance(error, _CONNECTION_ERRORS):
                 log.warning(
                     "this process is waiting for the database",
                     reason=translate_database_error(error).message,
@@ -276,7 +276,7 @@ class Postgres:
             try:
                 return work()
             except psycopg.Error as error:
-                is_transient = isinstance(error, _AWAY) and not isinstance(error, errors.DiskFull)
+                is_transient = isinstance(error, _CONNECTION_ERRORS) and not isinstance(error, errors.DiskFull)
                 if not is_transient or self._wall.monotonic() > until:
                     raise translate_database_error(error) from error
                 self._pause.wait(_PAUSE_S)
@@ -356,7 +356,7 @@ def translate_database_error(error: psycopg.Error) -> AeorError:
             f"the database cannot store this text, because its encoding is not UTF8: {text}; "
             "nothing was changed"
         )
-    what = "does not respond" if isinstance(error, _AWAY) else "rejected the request"
+    what = "does not respond" if isinstance(error, _CONNECTION_ERRORS) else "rejected the request"
     unavailable = UnavailableError(f"the database {what}: {text}; nothing was changed")
     unavailable.retry_after = 1
     return unavailable
