@@ -41,7 +41,7 @@ _CONNECTION_ERRORS: Final = (
     errors.IdleInTransactionSessionTimeout,
 )
 """Errors from a broken connection or from a server that is starting or stopping."""
-_LINE: Final[dict[str, Any]] = {
+_CONNECTION_OPTIONS: Final[dict[str, Any]] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,
     "keepalives_interval": 5,
@@ -332,7 +332,7 @@ def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
 
     Raises `psycopg.Error` if the server does not respond or rejects the login.
     """
-    db = psycopg.connect(conninfo, autocommit=True, **_LINE, **options)
+    db = psycopg.connect(conninfo, autocommit=True, **_CONNECTION_OPTIONS, **options)
     try:
         db.execute(_SESSION)
     except BaseException:
