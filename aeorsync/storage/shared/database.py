@@ -68,8 +68,8 @@ log = get_logger(__name__)
 
 
 VERSION: Final = 2
-"""Schema version: the number of `_STEPS` applied."""
-_STEPS: Final = (
+"""Schema version: the number of `_MIGRATIONS` applied."""
+_MIGRATIONS: Final = (
     """
 -- One row, locked by the process that commits.
 CREATE TABLE turn (one boolean PRIMARY KEY CHECK (one));
@@ -386,7 +386,7 @@ def migrate_schema(db: Connection[tuple[Any, ...]], require_new: Callable[[], No
             raise CorruptError(
                 "this database was upgraded by a newer aeorsync; upgrade this installation too"
             )
-        for step in _STEPS[version:]:
+        for step in _MIGRATIONS[version:]:
             db.execute(step)
         if version < VERSION:
             db.execute("UPDATE format SET version = %s", (VERSION,))
