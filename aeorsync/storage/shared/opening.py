@@ -28,7 +28,7 @@ _ROOTS: Final = Path("~/.postgresql/root.crt")
 """The default file in which libpq looks for CA certificates."""
 _KNOWS_SYSTEM: Final = 16_00_00
 """The first libpq version that can use the system's CA certificates."""
-_FRESH: Final = timedelta(minutes=1)
+_CREDENTIALS_TTL: Final = timedelta(minutes=1)
 """How long credentials from a file are cached before the file is read again."""
 _SILENCE: Final = timedelta(seconds=IDLE_TIMEOUT_S)
 _LONGEST: Final = timedelta(hours=1)
@@ -140,7 +140,7 @@ def _provide_credentials(path: Path) -> "S3Credential":
     return {
         "access_key_id": keys.access_key_id,
         "secret_access_key": keys.secret_access_key,
-        "expires_at": datetime.now(UTC) + _FRESH,
+        "expires_at": datetime.now(UTC) + _CREDENTIALS_TTL,
     }
 
 
