@@ -30,7 +30,7 @@ _KNOWS_SYSTEM: Final = 16_00_00
 """The first libpq version that can use the system's CA certificates."""
 _CREDENTIALS_TTL: Final = timedelta(minutes=1)
 """How long credentials from a file are cached before the file is read again."""
-_SILENCE: Final = timedelta(seconds=IDLE_TIMEOUT_S)
+_IDLE_TIMEOUT: Final = timedelta(seconds=IDLE_TIMEOUT_S)
 _LONGEST: Final = timedelta(hours=1)
 
 
@@ -116,11 +116,11 @@ def connect(settings: SharedStoreLocation) -> S3Store:
         unsigned_payload=True,  # TLS protects the bytes, and each chunk has its hash
         client_options={
             "allow_http": endpoint.startswith("http:"),
-            "read_timeout": _SILENCE,
+            "read_timeout": _IDLE_TIMEOUT,
             "timeout": _LONGEST,
             **_without_proxy(endpoint),
         },
-        retry_config={"retry_timeout": _SILENCE},
+        retry_config={"retry_timeout": _IDLE_TIMEOUT},
         **keys,
     )
 
