@@ -31,7 +31,7 @@ _KNOWS_SYSTEM: Final = 16_00_00
 _CREDENTIALS_TTL: Final = timedelta(minutes=1)
 """How long credentials from a file are cached before the file is read again."""
 _IDLE_TIMEOUT: Final = timedelta(seconds=IDLE_TIMEOUT_S)
-_LONGEST: Final = timedelta(hours=1)
+_REQUEST_TIMEOUT: Final = timedelta(hours=1)
 
 
 class _Keys(msgspec.Struct, frozen=True):
@@ -117,7 +117,7 @@ def connect(settings: SharedStoreLocation) -> S3Store:
         client_options={
             "allow_http": endpoint.startswith("http:"),
             "read_timeout": _IDLE_TIMEOUT,
-            "timeout": _LONGEST,
+            "timeout": _REQUEST_TIMEOUT,
             **_without_proxy(endpoint),
         },
         retry_config={"retry_timeout": _IDLE_TIMEOUT},
