@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _ROOTS: Final = Path("~/.postgresql/root.crt")
 """The default file in which libpq looks for CA certificates."""
-_KNOWS_SYSTEM: Final = 16_00_00
+_SYSTEM_CA_VERSION: Final = 16_00_00
 """The first libpq version that can use the system's CA certificates."""
 _CREDENTIALS_TTL: Final = timedelta(minutes=1)
 """How long credentials from a file are cached before the file is read again."""
@@ -88,7 +88,7 @@ def _with_tls_verification(conninfo: str) -> str:
         return conninfo
     own = {"sslmode": given["sslmode"] or "verify-full"}
     has_roots = bool(given.get("sslrootcert")) or _ROOTS.expanduser().exists()
-    if own["sslmode"] == "verify-full" and not has_roots and version() >= _KNOWS_SYSTEM:
+    if own["sslmode"] == "verify-full" and not has_roots and version() >= _SYSTEM_CA_VERSION:
         own["sslrootcert"] = "system"  # otherwise libpq uses only the file
     return make_conninfo(conninfo, **own)
 
