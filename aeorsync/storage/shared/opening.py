@@ -34,7 +34,7 @@ _IDLE_TIMEOUT: Final = timedelta(seconds=IDLE_TIMEOUT_S)
 _REQUEST_TIMEOUT: Final = timedelta(hours=1)
 
 
-class _Keys(msgspec.Struct, frozen=True):
+class _Credentials(msgspec.Struct, frozen=True):
     access_key_id: str
     secret_access_key: str
 
@@ -144,9 +144,9 @@ def _provide_credentials(path: Path) -> "S3Credential":
     }
 
 
-def _read(path: Path) -> _Keys:
+def _read(path: Path) -> _Credentials:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_Keys)
+        return msgspec.json.decode(path.read_bytes(), type=_Credentials)
     except OSError as error:
         text = f"the credentials of the bucket cannot be read: {path}: {error.strerror}"
         raise StartupError(text, CONFIG) from error
