@@ -51,7 +51,7 @@ def open_store(settings: SharedStoreLocation, folder: Path | None) -> SharedStor
     except LockedError as error:
         raise StartupError(error.message, DATA_LOCKED) from error
     try:
-        packs, head = connect(settings), first_head(new_node_id())
+        packs, head = create_bucket_client(settings), first_head(new_node_id())
         conninfo, closed = (
             _with_tls_verification(settings.postgres),
             lock.release if lock else _release_no_lock,
@@ -93,7 +93,7 @@ def _with_tls_verification(conninfo: str) -> str:
     return make_conninfo(conninfo, **own)
 
 
-def connect(settings: SharedStoreLocation) -> S3Store:
+def create_bucket_client(settings: SharedStoreLocation) -> S3Store:
     """Return a client for the bucket, without sending any request.
 
     Raises `StartupError` if the credentials file cannot be read.

@@ -28,7 +28,7 @@ def conninfo() -> Iterator[str]:
 def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsync: Call) -> Call:
     """Return a function that runs the command in this process and returns its output."""
     (tmp_path / "bucket").mkdir()
-    monkeypatch.setattr(opening, "connect", lambda _: LocalStore(tmp_path / "bucket"))
+    monkeypatch.setattr(opening, "create_bucket_client", lambda _: LocalStore(tmp_path / "bucket"))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
 

@@ -96,7 +96,7 @@ def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
     database_id(store := place.open())
     store.begin_run()
     where = SharedStoreLocation(place.conninfo, NOBODY, "bucket")
-    with patch.object(opening, "connect", side_effect=[Bucket(), place.bucket]):
+    with patch.object(opening, "create_bucket_client", side_effect=[Bucket(), place.bucket]):
         with pytest.raises(StartupError, match="does not belong to the node"):
             opening.open_store(where, None)
         opening.open_store(where, None).close()

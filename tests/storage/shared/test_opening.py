@@ -38,7 +38,7 @@ def test_virtual_hosted_style_bucket_is_supported(
         monkeypatch.setenv("http_proxy", server.url.removesuffix("/bucket"))
         for style, names in (("true", ["folder/a"]), ("", ["folder/a", "pictures/folder/a"])):
             chosen = with_s3_environment(place, keys | {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": style})
-            bucket = Calls(opening.connect(chosen))
+            bucket = Calls(opening.create_bucket_client(chosen))
             bucket.put("a", b"12")
             assert bucket.read("a", 0, 2) == b"12"
             assert server.keys() == names
@@ -93,7 +93,7 @@ def test_database_error_includes_the_libpq_hint_line() -> None:
 
 
 def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server) -> None:
-    with postgres.schema() as conninfo, patch.object(opening, "connect", return_value=Bucket()):
+    with postgres.schema() as conninfo, patch.object(opening, "create_bucket_client", return_value=Bucket()):
         late = postgres.folder / "late"  # the folder of its socket appears a moment later
         starting = threading.Timer(0.5, late.symlink_to, [postgres.folder])
         starting.start()

@@ -14,7 +14,7 @@ import pytest
 from aeorsync.errors import FullError, UnavailableError
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.opening import connect
+from aeorsync.storage.shared.opening import create_bucket_client
 from tests.support.buckets import S3Server
 from tests.support.ports import NOBODY
 
@@ -24,7 +24,7 @@ BODY = os.urandom(1 << 20)
 
 def calls(url: str) -> Bucket:
     endpoint, _, name = url.rpartition("/")
-    return Bucket(connect(SharedStoreLocation("", endpoint, name, keys=("id", "secret"))))
+    return Bucket(create_bucket_client(SharedStoreLocation("", endpoint, name, keys=("id", "secret"))))
 
 
 @contextmanager
