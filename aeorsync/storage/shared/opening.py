@@ -102,7 +102,7 @@ def create_bucket_client(settings: SharedStoreLocation) -> S3Store:
     if settings.keys is not None:
         keys = {"access_key_id": settings.keys[0], "secret_access_key": settings.keys[1]}
     elif settings.credentials is not None:
-        _read(settings.credentials)
+        _read_credentials(settings.credentials)
         keys = {"credential_provider": partial(_provide_credentials, settings.credentials)}
     endpoint = settings.endpoint
     if settings.is_virtual_hosted:
@@ -136,7 +136,7 @@ def _without_proxy(endpoint: str) -> "ClientConfig":
 
 def _provide_credentials(path: Path) -> "S3Credential":
     """Return the credentials from a file, which may be replaced while the node runs."""
-    keys = _read(path)
+    keys = _read_credentials(path)
     return {
         "access_key_id": keys.access_key_id,
         "secret_access_key": keys.secret_access_key,
@@ -144,7 +144,7 @@ def _provide_credentials(path: Path) -> "S3Credential":
     }
 
 
-def _read(path: Path) -> _Credentials:
+def _read_credentials(path: Path) -> _Credentials:
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Credentials)
     except OSError as error:
