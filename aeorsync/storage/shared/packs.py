@@ -39,7 +39,7 @@ _ROW: Final = struct.Struct(">32sBIII")
 _END: Final = struct.Struct(">I16s")
 _FOLDER: Final = "packs"
 _NAME: Final = re.compile("[0-9a-f]{16}")
-_GUESS: Final = 64 << 10
+_INDEX_READ_BYTES: Final = 64 << 10
 """Bytes at the end of a pack that probably hold its whole index."""
 
 
@@ -147,7 +147,7 @@ class ObjectPacks:
 
         Raises `CorruptError` if the index is damaged.
         """
-        end = self._fetch(number, max(0, size - _GUESS), min(size, _GUESS))
+        end = self._fetch(number, max(0, size - _INDEX_READ_BYTES), min(size, _INDEX_READ_BYTES))
         if len(end) < _END.size:
             raise CorruptError(f"pack {number:016x} is damaged")
         count, proof = _END.unpack_from(end, len(end) - _END.size)

@@ -37,7 +37,7 @@ def test_pack_contains_its_own_index(monkeypatch: pytest.MonkeyPatch) -> None:
     number = next(iter(places.values())).pack
     assert list(packs.sizes()) == [(number, size)]
     assert packs.read_index(number, size) == places
-    monkeypatch.setattr(module, "_GUESS", 100)
+    monkeypatch.setattr(module, "_INDEX_READ_BYTES", 100)
     assert packs.read_index(number, size) == places
 
 
