@@ -46,7 +46,7 @@ _INDEX_READ_BYTES: Final = 64 << 10
 BLOCK: Final = 4 << 20
 AHEAD: Final = 3
 """Number of blocks fetched concurrently for one reader."""
-_KEPT: Final = 12
+_MAX_CACHED_BLOCKS: Final = 12
 """Maximum number of blocks in memory, across all readers."""
 _FOLLOWED: Final = 1000
 
@@ -269,7 +269,7 @@ class ReadAhead:
                 found = _Block(partial(self._fetch, pack, number * BLOCK, BLOCK))
                 self._blocks[pack, number] = found
             self._blocks.move_to_end((pack, number))
-            while len(self._blocks) > _KEPT:
+            while len(self._blocks) > _MAX_CACHED_BLOCKS:
                 self._blocks.popitem(last=False)
         return found
 
