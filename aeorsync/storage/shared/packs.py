@@ -48,7 +48,7 @@ AHEAD: Final = 3
 """Number of blocks fetched concurrently for one reader."""
 _MAX_CACHED_BLOCKS: Final = 12
 """Maximum number of blocks in memory, across all readers."""
-_FOLLOWED: Final = 1000
+_MAX_TRACKED_READS: Final = 1000
 
 Fetch = Callable[[int, int, int], bytes]
 """Returns a byte range, given pack number, offset and size. Truncated at the end of the pack."""
@@ -257,7 +257,7 @@ class ReadAhead:
         with self._lock:
             is_sequential = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
             self._ends[pack, at + size] = None
-            while len(self._ends) > _FOLLOWED:
+            while len(self._ends) > _MAX_TRACKED_READS:
                 self._ends.popitem(last=False)
         return is_sequential
 
