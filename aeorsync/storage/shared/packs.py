@@ -54,7 +54,7 @@ Fetch = Callable[[int, int, int], bytes]
 """Returns a byte range, given pack number, offset and size. Truncated at the end of the pack."""
 
 
-_FRESH_S: Final = 600.0
+_PRESENCE_TTL_S: Final = 600.0
 _MOST_SEEN: Final = 100_000
 _AT_ONCE: Final = 8
 _PATIENCE_S: Final = 2.0
@@ -293,7 +293,7 @@ class PackPresenceCache:
         If the bucket does not respond, the packs are assumed to exist.
         """
         now = self._wall.monotonic()
-        since = now - _FRESH_S
+        since = now - _PRESENCE_TTL_S
         doubtful = [number for number in numbers if self._seen.get(number, since) <= since]
         gone: set[int] = set()
         for at in range(0, len(doubtful), _AT_ONCE):
