@@ -55,7 +55,7 @@ Fetch = Callable[[int, int, int], bytes]
 
 
 _PRESENCE_TTL_S: Final = 600.0
-_MOST_SEEN: Final = 100_000
+_MAX_SEEN: Final = 100_000
 _AT_ONCE: Final = 8
 _PATIENCE_S: Final = 2.0
 _REST_S: Final = 10.0
@@ -321,6 +321,6 @@ class PackPresenceCache:
         return threads.worker_pool().submit(ask)
 
     def _record_seen(self, numbers: Collection[int], now: float) -> None:
-        if len(self._seen) > _MOST_SEEN:
+        if len(self._seen) > _MAX_SEEN:
             self._seen = {}
         self._seen.update(dict.fromkeys(numbers, now))
