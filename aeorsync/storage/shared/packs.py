@@ -56,7 +56,7 @@ Fetch = Callable[[int, int, int], bytes]
 
 _PRESENCE_TTL_S: Final = 600.0
 _MAX_SEEN: Final = 100_000
-_AT_ONCE: Final = 8
+_MAX_CONCURRENT_CHECKS: Final = 8
 _PATIENCE_S: Final = 2.0
 _REST_S: Final = 10.0
 """How long to wait before querying an unresponsive bucket again."""
@@ -296,10 +296,10 @@ class PackPresenceCache:
         since = now - _PRESENCE_TTL_S
         doubtful = [number for number in numbers if self._seen.get(number, since) <= since]
         gone: set[int] = set()
-        for at in range(0, len(doubtful), _AT_ONCE):
+        for at in range(0, len(doubtful), _MAX_CONCURRENT_CHECKS):
             if now < self._backoff_until:
                 break
-            checks = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
+            checks = {number: self._check_exists(number) for number in doubtful[at : at + _MAX_CONCURRENT_CHECKS]}
             with waiting_for_remote():
                 wait(checks.values(), _PATIENCE_S)
             results = {number: one.result() for number, one in checks.items() if one.done()}
