@@ -57,7 +57,7 @@ Fetch = Callable[[int, int, int], bytes]
 _PRESENCE_TTL_S: Final = 600.0
 _MAX_SEEN: Final = 100_000
 _MAX_CONCURRENT_CHECKS: Final = 8
-_PATIENCE_S: Final = 2.0
+_CHECK_TIMEOUT_S: Final = 2.0
 _REST_S: Final = 10.0
 """How long to wait before querying an unresponsive bucket again."""
 
@@ -301,7 +301,7 @@ class PackPresenceCache:
                 break
             checks = {number: self._check_exists(number) for number in doubtful[at : at + _MAX_CONCURRENT_CHECKS]}
             with waiting_for_remote():
-                wait(checks.values(), _PATIENCE_S)
+                wait(checks.values(), _CHECK_TIMEOUT_S)
             results = {number: one.result() for number, one in checks.items() if one.done()}
             gone.update(number for number, is_there in results.items() if is_there is False)
             self._record_seen([number for number, is_there in results.items() if is_there], now)
