@@ -58,7 +58,7 @@ _PRESENCE_TTL_S: Final = 600.0
 _MAX_SEEN: Final = 100_000
 _MAX_CONCURRENT_CHECKS: Final = 8
 _CHECK_TIMEOUT_S: Final = 2.0
-_REST_S: Final = 10.0
+_BACKOFF_S: Final = 10.0
 """How long to wait before querying an unresponsive bucket again."""
 
 
@@ -306,7 +306,7 @@ class PackPresenceCache:
             gone.update(number for number, is_there in results.items() if is_there is False)
             self._record_seen([number for number, is_there in results.items() if is_there], now)
             if len(results) < len(checks) or None in results.values():
-                self._backoff_until = self._wall.monotonic() + _REST_S
+                self._backoff_until = self._wall.monotonic() + _BACKOFF_S
         return gone
 
     def _check_exists(self, number: int) -> Future[bool | None]:
