@@ -13,7 +13,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import BucketClaim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import PACK, IndexBatch, PendingChunks
+from aeorsync.storage.shared.pending import PACK_BYTES, IndexBatch, PendingChunks
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
@@ -435,7 +435,7 @@ class PackCompactor:
             for name, codec, plain, data in rows:
                 group.append(StoredChunk(name, codec, plain, data))
                 size += len(data)
-                if size >= PACK:
+                if size >= PACK_BYTES:
                     yield group
                     group, size = [], 0
         if group:

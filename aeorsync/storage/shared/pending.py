@@ -22,7 +22,7 @@ from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import Location
 
-PACK: Final = 16 << 20
+PACK_BYTES: Final = 16 << 20
 """Buffer size in bytes at which chunks are uploaded as a pack, ahead of any commit."""
 SMALL: Final = 1 << 20
 """Maximum bytes stored in the database with a commit. See `storage.shared.chunks`.
@@ -30,7 +30,7 @@ SMALL: Final = 1 << 20
 A separate pack for so little data would be slower and more expensive."""
 SPARE: Final = 1 << 30
 """Maximum bytes that one process stores in the database while the bucket rejects uploads."""
-_MOST: Final = 4 * PACK
+_MOST: Final = 4 * PACK_BYTES
 """Buffer size in bytes above which new chunks are rejected."""
 _AT_ONCE: Final = 8
 """Maximum number of concurrent pack uploads. Each pack stays in memory during its upload."""
@@ -83,7 +83,7 @@ class PendingChunks:
                 if self.get(chunk.id) is None:
                     self._held[chunk.id] = chunk
                     self._size += len(chunk.data)
-            if not uploads or self._size < PACK:
+            if not uploads or self._size < PACK_BYTES:
                 return False
             number = self._start_upload_batch()
         return not self._upload(number)
