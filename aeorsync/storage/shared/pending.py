@@ -24,7 +24,7 @@ from aeorsync.storage.store.packs import Location
 
 PACK_BYTES: Final = 16 << 20
 """Buffer size in bytes at which chunks are uploaded as a pack, ahead of any commit."""
-SMALL: Final = 1 << 20
+MAX_INLINE_BYTES: Final = 1 << 20
 """Maximum bytes stored in the database with a commit. See `storage.shared.chunks`.
 
 A separate pack for so little data would be slower and more expensive."""
@@ -105,14 +105,14 @@ class PendingChunks:
         with self._changed:
             others = set(self._uploading)
             names = {name for group in (self._held, *self._uploading.values()) for name in group}
-            number = 0 if self._size <= SMALL else self._start_upload_batch()
+            number = 0 if self._size <= MAX_INLINE_BYTES else self._start_upload_batch()
         if number:
             self._upload(number)
         with waiting_for_remote(), self._changed:
             self._changed.wait_for(lambda: others.isdisjoint(self._uploading))
         synced = self.select_index_batch(names)
         size = sum(len(chunk.data) for chunk in synced.small.values())
-        if size > SMALL:
+        if size > MAX_INLINE_BYTES:
             self._fallback_bytes += size
             if self._fallback_bytes > SPARE:
                 raise _bucket_unavailable_error()
@@ -121,7 +121,7 @@ class PendingChunks:
     def select_index_batch(self, names: Collection[bytes]) -> IndexBatch:
         """Select the named chunks, uploaded or not, and the rest of the buffer if small."""
         with self._changed:
-            small = dict(self._held) if self._size <= SMALL else {}
+            small = dict(self._held) if self._size <= MAX_INLINE_BYTES else {}
             for group in (self._held, *self._uploading.values()):
                 small.update((name, group[name]) for name in names if name in group)
             return IndexBatch(small, dict(self._placed), dict(self._made))
