@@ -28,7 +28,7 @@ MAX_INLINE_BYTES: Final = 1 << 20
 """Maximum bytes stored in the database with a commit. See `storage.shared.chunks`.
 
 A separate pack for so little data would be slower and more expensive."""
-SPARE: Final = 1 << 30
+MAX_FALLBACK_BYTES: Final = 1 << 30
 """Maximum bytes that one process stores in the database while the bucket rejects uploads."""
 _MOST: Final = 4 * PACK_BYTES
 """Buffer size in bytes above which new chunks are rejected."""
@@ -114,7 +114,7 @@ class PendingChunks:
         size = sum(len(chunk.data) for chunk in synced.small.values())
         if size > MAX_INLINE_BYTES:
             self._fallback_bytes += size
-            if self._fallback_bytes > SPARE:
+            if self._fallback_bytes > MAX_FALLBACK_BYTES:
                 raise _bucket_unavailable_error()
         return synced
 

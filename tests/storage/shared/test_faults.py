@@ -83,7 +83,7 @@ def test_database_stores_chunks_that_the_bucket_rejects(
             store.put_chunks(large[at : at + 3])
         store.flush()
         assert (indexed(place), place.count("packs")) == (set(ids(large)), 0)
-        monkeypatch.setattr(pending, "SPARE", 0)
+        monkeypatch.setattr(pending, "MAX_FALLBACK_BYTES", 0)
         with pytest.raises(UnavailableError, match="bucket"):
             store.put_chunks(many(12, seed=2))
         with store.write_lock():
