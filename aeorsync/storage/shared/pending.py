@@ -30,7 +30,7 @@ MAX_INLINE_BYTES: Final = 1 << 20
 A separate pack for so little data would be slower and more expensive."""
 MAX_FALLBACK_BYTES: Final = 1 << 30
 """Maximum bytes that one process stores in the database while the bucket rejects uploads."""
-_MOST: Final = 4 * PACK_BYTES
+_MAX_BUFFER_BYTES: Final = 4 * PACK_BYTES
 """Buffer size in bytes above which new chunks are rejected."""
 _AT_ONCE: Final = 8
 """Maximum number of concurrent pack uploads. Each pack stays in memory during its upload."""
@@ -77,7 +77,7 @@ class PendingChunks:
             with waiting_for_remote(), self._changed:
                 self._changed.wait_for(lambda: len(self._uploading) < _AT_ONCE)
         with self._changed:
-            if uploads and self._size > _MOST:
+            if uploads and self._size > _MAX_BUFFER_BYTES:
                 raise _bucket_unavailable_error()
             for chunk in owned:
                 if self.get(chunk.id) is None:
