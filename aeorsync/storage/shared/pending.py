@@ -32,7 +32,7 @@ MAX_FALLBACK_BYTES: Final = 1 << 30
 """Maximum bytes that one process stores in the database while the bucket rejects uploads."""
 _MAX_BUFFER_BYTES: Final = 4 * PACK_BYTES
 """Buffer size in bytes above which new chunks are rejected."""
-_AT_ONCE: Final = 8
+_MAX_CONCURRENT_UPLOADS: Final = 8
 """Maximum number of concurrent pack uploads. Each pack stays in memory during its upload."""
 _REST_S: Final = 10.0
 """How long uploads are paused after the bucket rejects one."""
@@ -73,9 +73,9 @@ class PendingChunks:
         chunks are pending.
         """
         owned = [StoredChunk(c.id, c.codec, c.size, bytes(c.data)) for c in chunks]
-        if uploads and len(self._uploading) >= _AT_ONCE:
+        if uploads and len(self._uploading) >= _MAX_CONCURRENT_UPLOADS:
             with waiting_for_remote(), self._changed:
-                self._changed.wait_for(lambda: len(self._uploading) < _AT_ONCE)
+                self._changed.wait_for(lambda: len(self._uploading) < _MAX_CONCURRENT_UPLOADS)
         with self._changed:
             if uploads and self._size > _MAX_BUFFER_BYTES:
                 raise _bucket_unavailable_error()
