@@ -34,7 +34,7 @@ _MAX_BUFFER_BYTES: Final = 4 * PACK_BYTES
 """Buffer size in bytes above which new chunks are rejected."""
 _MAX_CONCURRENT_UPLOADS: Final = 8
 """Maximum number of concurrent pack uploads. Each pack stays in memory during its upload."""
-_REST_S: Final = 10.0
+_BACKOFF_S: Final = 10.0
 """How long uploads are paused after the bucket rejects one."""
 log = get_logger(__name__)
 
@@ -161,7 +161,7 @@ class PendingChunks:
                 "the bucket rejected an upload; the chunks are stored in the database instead",
                 reason=error.message,
             )
-            self._backoff_until = self._wall.monotonic() + _REST_S
+            self._backoff_until = self._wall.monotonic() + _BACKOFF_S
         finally:
             with self._changed:
                 del self._uploading[number]
