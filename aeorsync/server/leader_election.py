@@ -16,7 +16,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.shared.processes import BEAT_S, CommitListener
+from aeorsync.storage.shared.processes import HEARTBEAT_S, CommitListener
 from aeorsync.storage.shared.store import SharedStore
 
 _POLL_S: Final = 1.0
@@ -79,7 +79,7 @@ class LeaderElection:
     async def _renew_lease_periodically(self) -> None:
         """Renew the lease while the work is starting, which may wait for peers."""
         while True:
-            await asyncio.sleep(BEAT_S)
+            await asyncio.sleep(HEARTBEAT_S)
             with suppress(AeorError):
                 await blocking.run(self._store.beat, self._url)
 
@@ -88,7 +88,7 @@ class LeaderElection:
         leader_unresponsive = self._node.leader.is_unresponsive
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(BEAT_S):
+                async with asyncio.timeout(HEARTBEAT_S):
                     await leader_unresponsive.wait()
             leader_unresponsive.clear()
             await self.check_lease()

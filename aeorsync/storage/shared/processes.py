@@ -20,7 +20,7 @@ from psycopg import Cursor
 from aeorsync.runtime import randomness
 from aeorsync.storage.shared.database import Db, connect
 
-BEAT_S: Final = 5.0
+HEARTBEAT_S: Final = 5.0
 GONE_S: Final = 60
 LEASE_S: Final = 30
 CALM_S: Final = 10
