@@ -7,7 +7,7 @@ wait for a dead leader's lease to expire.
 
 Each process reports the oldest head that it reads. Its later views use heads at least as new as
 the one it knew then, so the report stays valid until the next one. A process that sends no
-heartbeat for `GONE_S` is considered dead.
+heartbeat for `DEAD_AFTER_S` is considered dead.
 """
 
 import os
@@ -21,11 +21,11 @@ from aeorsync.runtime import randomness
 from aeorsync.storage.shared.database import Db, connect
 
 HEARTBEAT_S: Final = 5.0
-GONE_S: Final = 60
+DEAD_AFTER_S: Final = 60
 LEASE_S: Final = 30
 CALM_S: Final = 10
 """Grace period after a database start or failover, in which live processes reconnect."""
-_LIVE: Final = f"seen > now() - interval '{GONE_S} s'"
+_LIVE: Final = f"seen > now() - interval '{DEAD_AFTER_S} s'"
 OTHERS: Final = f"SELECT url FROM processes WHERE id <> %s AND {_LIVE}"  # noqa: S608 - our own words
 """The URLs of the other processes."""
 _EVER: Final = (1 << 63) - 1

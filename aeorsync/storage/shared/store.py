@@ -35,7 +35,7 @@ from aeorsync.storage.shared.pending import IndexBatch, PendingChunks
 from aeorsync.storage.shared.processes import (
     HEARTBEAT_S,
     CALM_S,
-    GONE_S,
+    DEAD_AFTER_S,
     OTHERS,
     CommitListener,
     Processes,
@@ -235,7 +235,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         leader's URL, or None if this process is the leader.
         """
         now = self._wall.monotonic()
-        if now - self._heard_at > GONE_S - HEARTBEAT_S:
+        if now - self._heard_at > DEAD_AFTER_S - HEARTBEAT_S:
             self._forgotten = self.head().seq
         # Read the head first, so that views opened meanwhile use this head or a newer one.
         seq, oldest = self.head().seq, self.pins.oldest()
@@ -286,7 +286,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             self._find_newest(self._postgres.rows)
             oldest = self.pins.oldest()
             is_old = oldest is not None and oldest <= self._forgotten
-            if is_old or self._wall.monotonic() - self._heard_at > GONE_S - HEARTBEAT_S:
+            if is_old or self._wall.monotonic() - self._heard_at > DEAD_AFTER_S - HEARTBEAT_S:
                 text = (
                     "this process was unresponsive for too long to complete this request; "
                     "try again"

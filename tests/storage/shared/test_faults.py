@@ -12,7 +12,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.shared import database, pending, processes
-from aeorsync.storage.shared.processes import GONE_S
+from aeorsync.storage.shared.processes import DEAD_AFTER_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
 from tests.storage.shared.places import Place, many
@@ -189,7 +189,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
     store.pins.take(store.head)
     with pytest.raises(CorruptError):
         store.node(b"n" * 32)
-    clock.now += (GONE_S + 1) * 1000
+    clock.now += (DEAD_AFTER_S + 1) * 1000
     for _ in range(2):
         with pytest.raises(UnavailableError, match="too long"):
             store.node(b"n" * 32)
