@@ -23,7 +23,7 @@ from aeorsync.storage.shared.database import Db, connect
 HEARTBEAT_S: Final = 5.0
 DEAD_AFTER_S: Final = 60
 LEASE_S: Final = 30
-CALM_S: Final = 10
+FAILOVER_GRACE_S: Final = 10
 """Grace period after a database start or failover, in which live processes reconnect."""
 _LIVE: Final = f"seen > now() - interval '{DEAD_AFTER_S} s'"
 OTHERS: Final = f"SELECT url FROM processes WHERE id <> %s AND {_LIVE}"  # noqa: S608 - our own words
@@ -77,7 +77,7 @@ class Processes:
             " WHERE leases.holder = excluded.holder OR leases.until < now()"
             " OR (%s AND pg_postmaster_start_time() < now() - make_interval(secs => %s)"
             " AND pg_try_advisory_xact_lock(leases.holder))",
-            (self.own, LEASE_S, is_grace_over, CALM_S),
+            (self.own, LEASE_S, is_grace_over, FAILOVER_GRACE_S),
         )
         ((holder, url),) = db.execute(
             "SELECT holder, coalesce(url, '') FROM leases LEFT JOIN processes ON id = holder"

@@ -34,7 +34,7 @@ from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import IndexBatch, PendingChunks
 from aeorsync.storage.shared.processes import (
     HEARTBEAT_S,
-    CALM_S,
+    FAILOVER_GRACE_S,
     DEAD_AFTER_S,
     OTHERS,
     CommitListener,
@@ -311,7 +311,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
-        self._calm_at = self._wall.monotonic() + CALM_S if self._has_news else 0.0
+        self._calm_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._has_news else 0.0
         self._has_news = True
         return news
 

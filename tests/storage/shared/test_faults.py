@@ -211,7 +211,7 @@ def takes_over(store: SharedStore) -> None:
 def test_dead_leader_is_replaced_immediately(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(processes, "CALM_S", 0)
+    monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
     alive = one.news()
     assert one.beat("http://one") is None
@@ -226,7 +226,7 @@ def test_dead_leader_is_replaced_immediately(
 def test_database_failover_does_not_change_the_leader(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(processes, "CALM_S", 0)
+    monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
     other._wall = clock = FakeClock()
     with closing(one.news()), closing(other.news()):
