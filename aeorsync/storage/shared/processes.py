@@ -34,7 +34,7 @@ _EVER: Final = (1 << 63) - 1
 _CHANNEL: Final = "aeorsync"
 
 
-class Processes:
+class ProcessRegistry:
     """The other processes, as this one sees them."""
 
     def __init__(self) -> None:
@@ -102,7 +102,7 @@ class CommitListener:
     Notifications are only hints: a server may drop them, and some databases do not support them.
     Callers must also poll periodically.
 
-    The connection also shows other processes that this process is alive. See `Processes.acquire_leader_lease`.
+    The connection also shows other processes that this process is alive. See `ProcessRegistry.acquire_leader_lease`.
     """
 
     def __init__(self, conninfo: str, process: int) -> None:

@@ -38,7 +38,7 @@ from aeorsync.storage.shared.processes import (
     DEAD_AFTER_S,
     OTHERS,
     CommitListener,
-    Processes,
+    ProcessRegistry,
     notify_commit,
 )
 from aeorsync.storage.shared.records import (
@@ -93,7 +93,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._closed = closed
         self.disk_space = StorageSpace()
         self.pins = SharedPins(self._waiting_nodes)
-        self._processes = Processes()
+        self._processes = ProcessRegistry()
         self._turn = threading.RLock()
         self._held: Db | None = None
         self._conninfo = conninfo
