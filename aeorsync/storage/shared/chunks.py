@@ -14,7 +14,7 @@ from aeorsync.storage.shared.claim import BucketClaim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import PACK_BYTES, IndexBatch, PendingChunks
-from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
+from aeorsync.storage.shared.records import SharedRecords, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST,
@@ -65,7 +65,7 @@ _HINT: Final = (
 log = get_logger(__name__)
 
 
-class SharedChunkStore(Records):
+class SharedChunkStore(SharedRecords):
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
     _lock_holder = 0

@@ -80,7 +80,7 @@ _ANSWERS = (
 )
 
 
-class Records:
+class SharedRecords:
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
     _postgres: Postgres
