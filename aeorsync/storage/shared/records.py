@@ -267,12 +267,12 @@ class MovableRecords:
     def take_over(self, metadata: Metadata) -> None:
         """See `Movable`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
-        self._postgres.write(lambda db: _replace(db, metadata))
+        self._postgres.write(lambda db: _replace_metadata(db, metadata))
         self.invalidate_cached_head()
         self.refresh_head()
 
 
-def _replace(db: Db, metadata: Metadata) -> None:
+def _replace_metadata(db: Db, metadata: Metadata) -> None:
     db.execute("SELECT 1 FROM turn FOR UPDATE")
     last = read_newest_head(db)
     number = 0 if last is None else last.number + 1
