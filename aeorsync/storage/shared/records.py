@@ -299,7 +299,7 @@ def _replace_metadata(db: Db, metadata: Metadata) -> None:
         head = metadata.head
         write_commit(db, Commit(head, head, conflicts=conflicts, answers=metadata.answers))
         # No process may continue this incarnation, which other processes started elsewhere.
-        publish(
+        insert_head(
             db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16)
         )
 
@@ -329,7 +329,7 @@ def is_committed(db: Db, token: bytes) -> bool:
     return db.execute("SELECT 1 FROM heads WHERE token = %s", (token,)).fetchone() is not None
 
 
-def publish(db: Db, head: PublishedHead, token: bytes) -> None:
+def insert_head(db: Db, head: PublishedHead, token: bytes) -> None:
     """Add the newest head."""
     db.execute(
         "INSERT INTO heads (number, root, seq, begun, epoch, token, head)"

@@ -48,7 +48,7 @@ from aeorsync.storage.shared.records import (
     announce_pack,
     is_committed,
     is_permitted,
-    publish,
+    insert_head,
     read_published,
     remove_garbage,
     write_chunks,
@@ -188,7 +188,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         epoch = new_epoch()
         db.execute("INSERT INTO epochs (epoch, seq) VALUES (%s, %s)", (epoch, last.head.seq + 1))
         found = last._replace(number=last.number + 1, epoch=epoch)
-        publish(db, found, randomness.token_bytes(16))
+        insert_head(db, found, randomness.token_bytes(16))
         db.execute("COMMIT")
         return found.number
 
@@ -368,7 +368,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             removed = self._processes.remove_unused_tree_nodes(db, self.pins.oldest())
             write_chunks(db, synced, self._wall.now_ms())
             write_commit(db, commit)
-            publish(db, done, token)
+            insert_head(db, done, token)
             notify_commit(db, self._processes.own)
             db.execute("COMMIT")
         return done, [name for (name,) in removed.fetchall()]
