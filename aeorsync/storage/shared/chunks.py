@@ -207,17 +207,21 @@ class SharedChunkStore(SharedRecords):
         """See the contract."""
         return self._claim.removal_blocker()
 
-    def _record_lost(self, locations: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
+    def _record_lost(
+        self, locations: dict[bytes, Location], others: Collection[bytes] = ()
+    ) -> None:
         """Remove lost chunks from the index and record their former locations.
 
-        ``locations`` holds the locations that the bucket reports as missing. ``others`` lists chunks
-        that may be missing or damaged in the database itself. Raises `UnavailableError` and
+        ``locations`` holds the locations that the bucket reports as missing. ``others`` lists
+        chunks that may be missing or damaged in the database itself. Raises `UnavailableError` and
         changes nothing if this may be the wrong bucket.
         """
         if locations and not is_lost(self._claim.look()):
             raise self._claim.wrong_bucket_error()
         # Chunks that were uploaded again or moved meanwhile have a new location and are kept.
-        self._pending.drop([name for name, at in locations.items() if self._pending.get(name) == at])
+        self._pending.drop(
+            [name for name, at in locations.items() if self._pending.get(name) == at]
+        )
 
         def work(db: Db) -> None:
             db.execute(_DELETE_CHUNKS, (list(locations), [at.pack for at in locations.values()]))
@@ -375,8 +379,8 @@ class PackCompactor:
     ) -> None:
         """Initialize the compactor.
 
-        ``check_ownership`` returns the ownership of the bucket. ``spared`` returns the packs that must never
-        be deleted.
+        ``check_ownership`` returns the ownership of the bucket. ``spared`` returns the packs that
+        must never be deleted.
         """
         self._postgres = postgres
         self._packs = packs

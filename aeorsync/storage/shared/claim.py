@@ -23,8 +23,8 @@ A database is treated as a copy if it starts at another location or finds that i
 gone. A copy writes no marks and does not affect the original. If a database is at its recorded
 location and finds its newest mark next to an unknown mark, either database could be the copy. Both
 then write marks, and neither deletes anything until an operator stops one and deletes its marks. A
-process leaves its predecessor's last mark in place for `_MARK_RETENTION_DAYS`, so this also works for a
-database that was stopped for days.
+process leaves its predecessor's last mark in place for `_MARK_RETENTION_DAYS`, so this also works
+for a database that was stopped for days.
 """
 
 import socket
@@ -169,7 +169,9 @@ class BucketClaim:
     def renew_mark_or_warn(self) -> None:
         """Write a new mark, and log a warning if another copy of the database has one."""
         if self.renew_mark() is StorageOwnership.COPIED:
-            log.warning("removing data from the bucket is suspended", reason=self.removal_blocker())
+            log.warning(
+                "removing data from the bucket is suspended", reason=self.removal_blocker()
+            )
         else:
             self.copy_warning = None
 
@@ -186,7 +188,9 @@ class BucketClaim:
         self._write("UPDATE marks SET is_there = true WHERE name = %s", fresh)
         self._own = fresh
         record_location(self._store, self._postgres)
-        query = f"SELECT name FROM marks WHERE made < now() - interval '{_MARK_RETENTION_DAYS} days'"  # noqa: S608
+        query = (
+            f"SELECT name FROM marks WHERE made < now() - interval '{_MARK_RETENTION_DAYS} days'"  # noqa: S608
+        )
         old = {name for (name,) in self._postgres.rows(query)}
         gone = (known & old) | ({before} if before else set())
         if gone:
@@ -313,7 +317,9 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
 
 
 def _detect_location(postgres: Postgres) -> DatabaseLocation:
-    ((may_ask,),) = postgres.rows(_MAY_READ_CONTROL_DATA)  # some hosting providers forbid this function
+    ((may_ask,),) = postgres.rows(
+        _MAY_READ_CONTROL_DATA
+    )  # some hosting providers forbid this function
     ((server, run),) = postgres.rows(_SELECT_LOCATION.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
     is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))

@@ -276,7 +276,9 @@ class Postgres:
             try:
                 return work()
             except psycopg.Error as error:
-                is_transient = isinstance(error, _CONNECTION_ERRORS) and not isinstance(error, errors.DiskFull)
+                is_transient = isinstance(error, _CONNECTION_ERRORS) and not isinstance(
+                    error, errors.DiskFull
+                )
                 if not is_transient or self._wall.monotonic() > until:
                     raise translate_database_error(error) from error
                 self._pause.wait(_PAUSE_S)

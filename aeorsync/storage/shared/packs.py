@@ -299,7 +299,10 @@ class PackPresenceCache:
         for at in range(0, len(doubtful), _MAX_CONCURRENT_CHECKS):
             if now < self._backoff_until:
                 break
-            checks = {number: self._check_exists(number) for number in doubtful[at : at + _MAX_CONCURRENT_CHECKS]}
+            checks = {
+                number: self._check_exists(number)
+                for number in doubtful[at : at + _MAX_CONCURRENT_CHECKS]
+            }
             with waiting_for_remote():
                 wait(checks.values(), _CHECK_TIMEOUT_S)
             results = {number: one.result() for number, one in checks.items() if one.done()}

@@ -67,8 +67,8 @@ class ProcessRegistry:
     def acquire_leader_lease(self, db: Db, *, is_grace_over: bool) -> str | None:
         """Acquire or renew the leader lease, unless another process holds it.
 
-        If ``is_grace_over`` is set, a lease holder without an advisory lock is considered dead and is
-        replaced immediately. Returns the leader's URL, or None if this process is the leader.
+        If ``is_grace_over`` is set, a lease holder without an advisory lock is considered dead and
+        is replaced immediately. Returns the leader's URL, or None if this process is the leader.
         """
         db.execute(
             "INSERT INTO leases (job, holder, until)"
@@ -102,7 +102,8 @@ class CommitListener:
     Notifications are only hints: a server may drop them, and some databases do not support them.
     Callers must also poll periodically.
 
-    The connection also shows other processes that this process is alive. See `ProcessRegistry.acquire_leader_lease`.
+    The connection also shows other processes that this process is alive. See
+    `ProcessRegistry.acquire_leader_lease`.
     """
 
     def __init__(self, conninfo: str, process: int) -> None:

@@ -101,7 +101,9 @@ class SharedRecords:
             body = found.pop(name, None)
             if len(self._prefetched) > _AHEAD:
                 self._prefetched = {}
-            self._prefetched.update((at, other) for at, other in found.items() if node_id(other) == at)
+            self._prefetched.update(
+                (at, other) for at, other in found.items() if node_id(other) == at
+            )
         if body is None:
             raise CorruptError(f"tree node {name.hex()} is missing")
         return body
@@ -313,7 +315,7 @@ class PublishedHead(NamedTuple):
     head: Head
 
 
-def read_published(row: Sequence[Any]) -> PublishedHead:
+def head_from_row(row: Sequence[Any]) -> PublishedHead:
     """Return the head in a row of `NEWEST`."""
     return PublishedHead(row[0], row[1], row[2], _decode(row[3]))
 
@@ -321,7 +323,7 @@ def read_published(row: Sequence[Any]) -> PublishedHead:
 def read_newest_head(db: Db) -> PublishedHead | None:
     """Return the node's newest head, or None in a new store."""
     row = db.execute(NEWEST, (0, 0), binary=True).fetchone()
-    return None if row is None else read_published(row)
+    return None if row is None else head_from_row(row)
 
 
 def is_committed(db: Db, token: bytes) -> bool:

@@ -33,9 +33,9 @@ from aeorsync.storage.shared.database import (
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import IndexBatch, PendingChunks
 from aeorsync.storage.shared.processes import (
-    HEARTBEAT_S,
-    FAILOVER_GRACE_S,
     DEAD_AFTER_S,
+    FAILOVER_GRACE_S,
+    HEARTBEAT_S,
     OTHERS,
     CommitListener,
     ProcessRegistry,
@@ -46,10 +46,10 @@ from aeorsync.storage.shared.records import (
     MovableRecords,
     PublishedHead,
     announce_pack,
+    head_from_row,
+    insert_head,
     is_committed,
     is_permitted,
-    insert_head,
-    read_published,
     remove_garbage,
     write_chunks,
     write_commit,
@@ -203,7 +203,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         if not rows:
             self._require_empty_bucket()
             return known
-        return read_published(rows[0])
+        return head_from_row(rows[0])
 
     def _adopt(self, found: PublishedHead, ask: Ask) -> None:
         """Adopt a head as the newest, unless another thread has seen a newer one."""
@@ -243,7 +243,11 @@ class SharedStore(MovableRecords, SharedChunkStore):
 
         def work(db: Db) -> None:
             self._processes.beat(db, seq if oldest is None else min(seq, oldest), url)
-            found[0] = self._processes.acquire_leader_lease(db, is_grace_over=now >= self._calm_at) if url else None
+            found[0] = (
+                self._processes.acquire_leader_lease(db, is_grace_over=now >= self._calm_at)
+                if url
+                else None
+            )
 
         self._postgres.write(work)
         self._heard_at = now

@@ -343,10 +343,10 @@ class Store(Protocol):
         """Reclaim the disk space of removed chunks. A crash leaves only garbage.
 
         A pack is rewritten if at least the fraction ``garbage`` (0 to 1) of it is garbage. With 0,
-        no file on this machine retains any removed data afterward. ``should_continue`` is called every few
-        MiB, and compaction stops early when it returns False. ``backup_days`` is the maximum age
-        of a database backup whose chunks must remain in a bucket. It does not apply to a data
-        folder, which holds both database and chunks.
+        no file on this machine retains any removed data afterward. ``should_continue`` is called
+        every few MiB, and compaction stops early when it returns False. ``backup_days`` is the
+        maximum age of a database backup whose chunks must remain in a bucket. It does not apply to
+        a data folder, which holds both database and chunks.
         """
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:

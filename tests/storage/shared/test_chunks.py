@@ -129,7 +129,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
     place: Place, store: SharedStore
 ) -> None:
     idle = place.start()
-    with patch("aeorsync.storage.shared.pending.PACK", SIZE):
+    with patch("aeorsync.storage.shared.pending.PACK_BYTES", SIZE):
         idle.put_chunks(SECOND)
     idle.beat()
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")

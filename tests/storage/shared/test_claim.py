@@ -195,7 +195,11 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
     place: Place, real: SharedStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
-    monkeypatch.setattr(claim, "_SELECT_LOCATION", claim._SELECT_LOCATION.replace("extract(epoch from", "'again' || (", 1))
+    monkeypatch.setattr(
+        claim,
+        "_SELECT_LOCATION",
+        claim._SELECT_LOCATION.replace("extract(epoch from", "'again' || (", 1),
+    )
     assert "may be a copy" in place.start().removal_blocker()
     assert real.removal_blocker() is None
     mark_again(real)

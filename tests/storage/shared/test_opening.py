@@ -93,7 +93,10 @@ def test_database_error_includes_the_libpq_hint_line() -> None:
 
 
 def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server) -> None:
-    with postgres.schema() as conninfo, patch.object(opening, "create_bucket_client", return_value=Bucket()):
+    with (
+        postgres.schema() as conninfo,
+        patch.object(opening, "create_bucket_client", return_value=Bucket()),
+    ):
         late = postgres.folder / "late"  # the folder of its socket appears a moment later
         starting = threading.Timer(0.5, late.symlink_to, [postgres.folder])
         starting.start()

@@ -24,7 +24,9 @@ BODY = os.urandom(1 << 20)
 
 def calls(url: str) -> Bucket:
     endpoint, _, name = url.rpartition("/")
-    return Bucket(create_bucket_client(SharedStoreLocation("", endpoint, name, keys=("id", "secret"))))
+    return Bucket(
+        create_bucket_client(SharedStoreLocation("", endpoint, name, keys=("id", "secret")))
+    )
 
 
 @contextmanager
