@@ -7,6 +7,8 @@ status.
 
 from typing import Final
 
+from aeorsync.moved import add_released_names
+
 DECODE_ERRORS: Final = (ValueError, OverflowError, RecursionError)
 """The exceptions that a decoder raises for malformed external input.
 
@@ -303,3 +305,6 @@ class StartupError(AeorError):
 
 class NotYetError(StartupError):
     """The node cannot start yet, because a node to join, a volume or disk space is missing."""
+
+
+add_released_names(__name__)

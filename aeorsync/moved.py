@@ -12,13 +12,25 @@ from typing import Any, Final
 
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
+    "aeorsync.client.calls.downloading": "aeorsync.client.calls.downloads",
+    "aeorsync.client.calls.moments": "aeorsync.client.calls.point_in_time",
+    "aeorsync.client.calls.reading": "aeorsync.client.calls.reads",
+    "aeorsync.client.calls.searching": "aeorsync.client.calls.search",
+    "aeorsync.client.calls.syncing": "aeorsync.client.calls.sync",
+    "aeorsync.client.calls.uploading": "aeorsync.client.calls.uploads",
+    "aeorsync.client.calls.writing": "aeorsync.client.calls.writes",
     "aeorsync.client.conflicts": "aeorsync.client.calls.conflicts",
+    "aeorsync.client.flow": "aeorsync.client.batched_iterator",
     "aeorsync.client.getting": "aeorsync.client.calls.downloads",
     "aeorsync.client.keeping": "aeorsync.client.folder_client",
     "aeorsync.client.keyring": "aeorsync.client.calls.keys",
     "aeorsync.client.listening": "aeorsync.client.calls.events",
     "aeorsync.client.nodes": "aeorsync.client.calls.server",
+    "aeorsync.client.past": "aeorsync.client.history",
     "aeorsync.client.private.notes": "aeorsync.client.private.deletion_records",
+    "aeorsync.client.private.past": "aeorsync.client.private.history",
+    "aeorsync.client.private.reading": "aeorsync.client.private.reads",
+    "aeorsync.client.private.writing": "aeorsync.client.private.writes",
     "aeorsync.client.reading": "aeorsync.client.calls.reads",
     "aeorsync.client.syncing": "aeorsync.client.calls.sync",
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
@@ -26,8 +38,10 @@ _MOVED: Final = {
     "aeorsync.client.versions": "aeorsync.client.calls.snapshots",
     "aeorsync.client.writing": "aeorsync.client.calls.writes",
     "aeorsync.core.chunking": "aeorsync.core.chunks.chunking",
+    "aeorsync.wire.answers": "aeorsync.wire.responses",
     "aeorsync.wire.cluster_port": "aeorsync.adapters.dnsplane.messages",
     "aeorsync.wire.encoding": "aeorsync.wire.compression",
+    "aeorsync.wire.holding": "aeorsync.wire.holdings",
     "aeorsync.wire.links": "aeorsync.wire.peers",
     "aeorsync.wire.nodes": "aeorsync.wire.tree_nodes",
     "aeorsync.wire.offers": "aeorsync.wire.push",
@@ -38,10 +52,20 @@ _MOVED: Final = {
 }
 """Maps the former path of a module to its current path."""
 _RENAMED: Final = {
+    "aeorsync.client.batched_iterator": {
+        "Flow": "BatchedIterator",
+    },
+    "aeorsync.client.blocking": {
+        "LONGEST_LINE": "MAX_LINE_SIZE",
+    },
     "aeorsync.client.call": {
+        "Caller": "BaseCalls",
+        "IDEMPOTENT": "IDEMPOTENT_METHODS",
+        "Items": "ItemsPage",
         "LAST_PAUSE_S": "MAX_PAUSE_S",
         "LONG_S": "LONG_TIMEOUT_S",
         "MAX_ANSWER": "MAX_RESPONSE_SIZE",
+        "PATIENCE_S": "RETRY_TIMEOUT_S",
         "Pauses": "Backoff",
         "place": "url_path",
         "print_query": "format_query",
@@ -53,88 +77,213 @@ _RENAMED: Final = {
     },
     "aeorsync.client.calls.chunk_frames": {
         "Along": "ChunkProducer",
+        "END": "END_FRAME",
+        "HEADER": "EMPTY_HEADER_FRAME",
         "MAX_SENT": "MAX_BATCH_SIZE",
+        "batches": "split_into_batches",
         "each": "iterate_async",
         "flowing": "stream_body",
         "lumps": "coalesce",
     },
-    "aeorsync.client.calls.downloading": {
+    "aeorsync.client.calls.conflicts": {
+        "Conflicts": "ConflictsPage",
+    },
+    "aeorsync.client.calls.downloads": {
         "GetCalls": "DownloadCalls",
         "Partial": "PartialDownload",
     },
     "aeorsync.client.calls.events": {
         "SILENCE_S": "IDLE_TIMEOUT_S",
     },
-    "aeorsync.client.calls.reading": {
+    "aeorsync.client.calls.point_in_time": {
+        "MomentCalls": "PointInTimeCalls",
+        "version_of": "version_from_entry",
+    },
+    "aeorsync.client.calls.queries": {
+        "Kind": "ChangeKind",
+    },
+    "aeorsync.client.calls.reads": {
         "entry_of": "entry_from_headers",
         "missing": "explain_not_found",
     },
     "aeorsync.client.calls.sources": {
         "opened": "open_source",
     },
-    "aeorsync.client.calls.syncing": {
+    "aeorsync.client.calls.sync": {
         "MAX_ASKED": "MAX_SEEN_VERSIONS",
+        "MAX_CHECKED": "MAX_CHECK_HASHES",
         "MAX_SENT": "MAX_BATCH_SIZE",
+        "PACKED_FROM": "MIN_PACKED_CHUNKS",
     },
     "aeorsync.client.calls.trees": {
         "MAX_COUNTED": "MAX_OFFSET_PAGE_ROWS",
+        "MAX_ROWS": "MAX_PAGE_ROWS",
     },
-    "aeorsync.client.calls.uploading": {
+    "aeorsync.client.calls.uploads": {
+        "AHEAD": "MAX_CONCURRENT_BATCHES",
+        "BATCH": "BATCH_SIZE",
         "Cutter": "ChunkBatcher",
         "Taker": "ChunkTarget",
+        "Upload": "ChunkUploader",
+        "pack": "compress_chunk",
         "plain_of": "uncompressed_bytes",
         "squeezed": "pack_all",
     },
-    "aeorsync.client.calls.writing": {
+    "aeorsync.client.calls.writes": {
         "Local": "LocalFile",
+        "PIECE": "READ_SIZE",
+        "SMALL": "MAX_SINGLE_REQUEST_SIZE",
         "Wish": "WriteOptions",
     },
-    "aeorsync.client.past": {
+    "aeorsync.client.history": {
         "versions_of": "merge_versions",
     },
     "aeorsync.client.private.deletion_records": {
         "DeletionNotes": "DeletionRecords",
         "Noting": "RecordChanges",
     },
-    "aeorsync.client.private.past": {
+    "aeorsync.client.private.history": {
+        "FORGED": "FORGED_KIND",
         "PrivatePast": "PrivateHistoryCalls",
     },
     "aeorsync.client.private.pieces": {
+        "BATCH": "PIECES_PER_FETCH",
+        "Pieces": "EncryptedPieces",
         "Splitter": "PieceSplitter",
         "forged": "forged_error",
+    },
+    "aeorsync.client.private.reads": {
+        "PrivateReads": "PrivateReadCalls",
+        "require_match": "require_etag_match",
     },
     "aeorsync.client.private.renewal": {
         "Begun": "UnlockedFolder",
         "Renewed": "RenewalResult",
+        "begin": "unlock_for_renewal",
+        "renew": "renew_key",
     },
     "aeorsync.client.private.roots": {
         "Roots": "PrivateRootFinder",
+        "has_rules": "has_access_rules",
+        "roots_in": "find_roots_below",
+        "store_of": "store_path",
     },
     "aeorsync.client.private.server": {
         "BACK": "REPLAYED",
+        "NO_SEAL": "HEADER_UNAVAILABLE",
         "visible_of": "winning_version",
     },
     "aeorsync.client.private.store": {
         "FRESH_S": "RECORD_CACHE_S",
+        "NOW": "CURRENT_STATE",
         "SHORT": "SMALL_VERSION_SIZE",
+        "Sealed": "StoredVersion",
         "State": "VersionSelector",
         "Store": "EncryptedStore",
         "each": "map_concurrently",
+        "entry_of": "entry_from_listing",
         "flawed": "authentication_error",
         "genuine": "require_authentic",
     },
     "aeorsync.client.private.vault": {
+        "FIRST": "FIRST_LABEL",
         "Member": "StoredSlot",
+        "RECOVERY": "RECOVERY_LABEL",
+        "create": "create_folder",
+        "ids_of": "chunk_ids_of",
         "mend_sign": "repair_marker",
+        "owner": "owner_label",
+        "read_small": "read_small_files",
         "require_room": "require_unused_path",
     },
-    "aeorsync.client.private.writing": {
+    "aeorsync.client.private.writes": {
+        "PrivateWrites": "PrivateWriteCalls",
+        "Step": "AtomicStep",
         "Told": "ListedEntry",
         "deletion": "delete_change",
     },
+    "aeorsync.errors": {
+        "UNREADABLE": "DECODE_ERRORS",
+    },
+    "aeorsync.wire.blobs": {
+        "MAX_OP": "MAX_OP_ID_LENGTH",
+    },
+    "aeorsync.wire.brief": {
+        "Mark": "StateDigest",
+        "ROOT_DIGITS": "ROOT_PREFIX_DIGITS",
+        "Same": "UnchangedReply",
+        "mark": "state_digest",
+    },
     "aeorsync.wire.compression": {
         "Inflater": "Decompressor",
+        "PIECE": "MAX_OUTPUT_SIZE",
         "Squeezer": "Compressor",
+        "accept": "accept_encoding_header",
+        "accepted": "negotiate_encoding",
+        "takes_gzip": "accepts_gzip",
+    },
+    "aeorsync.wire.dates": {
+        "MAX_DATE": "MAX_DATE_LENGTH",
+        "print_date": "format_date",
+    },
+    "aeorsync.wire.deltas": {
+        "Bases": "DeltaBases",
+        "MAX_DESCRIBED": "MAX_PARTS_REQUEST_IDS",
+        "join_delta": "delta_payload",
+    },
+    "aeorsync.wire.event_kinds": {
+        "KINDS": "EVENT_KINDS",
+        "MAX_LISTED": "MAX_EVENT_LIST_SIZE",
+        "OF_AEORDB": "AEORDB_ONLY_KINDS",
+        "OF_AEORDB_BEGIN": "AEORDB_ONLY_PREFIXES",
+    },
+    "aeorsync.wire.headers": {
+        "AT_HEADER": "CALLER_URL_HEADER",
+        "COMING": "REMAINING_BYTES_HEADER",
+        "CONSISTENCY": "CONSISTENCY_HEADER",
+        "ID_HEADER": "REQUEST_ID_HEADER",
+        "LOOK_HEADER": "COMPARE_ONLY_HEADER",
+        "MAX_PULSE_S": "MAX_HEARTBEAT_S",
+        "PULSE": "HEARTBEAT_HEADER",
+        "READ": "READ_CONSISTENCY_HEADER",
+        "REPEAT_HEADER": "RETRY_HEADER",
+        "SAID_HEADER": "REQUEST_DIGEST_HEADER",
+        "print_attachment": "format_attachment",
+        "print_etag": "format_etag",
+        "print_mode": "format_mode",
+        "print_mtime": "format_mtime",
+        "print_no_range": "format_unsatisfied_range",
+        "print_path": "format_path",
+        "print_range": "format_content_range",
+        "read_pulse": "read_heartbeat_interval",
+    },
+    "aeorsync.wire.invitations": {
+        "Guest": "Invitee",
+        "Welcome": "InvitationGrant",
+        "local_name": "local_folder_name",
+    },
+    "aeorsync.wire.limits": {
+        "FRAME_COST": "FRAME_MEMORY_OVERHEAD",
+        "MAX_FIELDS": "MAX_HEADER_FIELDS",
+        "MAX_HELLOS": "MAX_INVITATION_ATTEMPTS",
+        "MAX_LACKING": "MAX_MISSING_CHUNKS",
+        "MAX_OFFERERS": "MAX_PUSHING_PEERS",
+        "MAX_WAITING": "MAX_PIPELINED_REQUESTS",
+    },
+    "aeorsync.wire.peers": {
+        "ClockTold": "ClockReadings",
+        "Count": "CycleCounter",
+        "Hello": "HelloEvent",
+        "PeerTerms": "PeerSettings",
+        "RootMoved": "RootChangedEvent",
+    },
+    "aeorsync.wire.sync": {
+        "Item": "KeyedEntry",
+        "SaidFilters": "ConfiguredFilters",
+    },
+    "aeorsync.wire.tree_nodes": {
+        "ANSWER_BYTES": "MAX_RESPONSE_BYTES",
+        "MAX_NODES": "MAX_TREE_NODES",
     },
 }
 """For each current module, maps the former names of its contents to their current names."""
@@ -146,7 +295,7 @@ def add_released_names(module_name: str) -> None:
     The type checker does not see these aliases, so our own code cannot use them.
     """
     names = vars(sys.modules[module_name])
-    names.update({old: names[new] for old, new in _RENAMED.get(module_name, {}).items()})
+    names.update({old: names[new] for old, new in _RENAMED[module_name].items()})
 
 
 def find(name: str) -> ModuleSpec | None:

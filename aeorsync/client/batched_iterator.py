@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 T = TypeVar("T")
@@ -83,3 +84,6 @@ def _retrieve_exception(task: asyncio.Task[Any]) -> None:
 
 async def _next_batch(batches: AsyncGenerator[Sequence[T], None]) -> Sequence[T] | None:
     return await anext(batches, None)
+
+
+add_released_names(__name__)

@@ -27,6 +27,7 @@ from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.calls.reads import Download
 from aeorsync.client.model import Entry
+from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.loop_thread import CallbackQueue, Portal
 from aeorsync.wire.limits import MIB
 
@@ -463,3 +464,6 @@ class PrivateFolder(Client):
 
     def close(self) -> None:
         """Do nothing, because the connections belong to the parent client."""
+
+
+add_released_names(__name__)

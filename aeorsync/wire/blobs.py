@@ -17,6 +17,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from aeorsync.moved import add_released_names
+
 HASH_ALGORITHM = "blake3_256"
 CHUNK_PREFIX = "chunk:"
 MAX_OP_ID_LENGTH = 64
@@ -272,3 +274,6 @@ class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
     links: list[Committed] = []
     root_hash: str = ""
     above: tuple[str, ...] = ()
+
+
+add_released_names(__name__)

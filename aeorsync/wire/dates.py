@@ -4,6 +4,8 @@ from datetime import UTC, datetime
 from email.utils import formatdate, parsedate_tz
 from functools import lru_cache
 
+from aeorsync.moved import add_released_names
+
 MAX_DATE_LENGTH = 64  # characters
 
 
@@ -24,3 +26,6 @@ def parse_date(text: str) -> int | None:
         return int(datetime(*parts[:6], tzinfo=UTC).timestamp())
     except (ValueError, OverflowError):
         return None
+
+
+add_released_names(__name__)

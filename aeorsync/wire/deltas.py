@@ -31,6 +31,7 @@ from aeorsync.core.chunks.delta_bases import MAX_BASES
 from aeorsync.core.chunks.signature import check_signature
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.wire import framing
 from aeorsync.wire.limits import MAX_CHUNK
 
@@ -134,3 +135,6 @@ def encode_recipe(recipe: Delta) -> bytes:
 def parse_recipe(payload: bytes) -> Delta:
     """Return the recipe in the payload of a RECIPE frame."""
     return parse_delta(payload)
+
+
+add_released_names(__name__)

@@ -22,6 +22,7 @@ from aeorsync.core import modes
 from aeorsync.core.paths import TreePath, decode, parse
 from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRangeError, BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import MAX_ETAGS, MAX_HEADER
 
 MTIME = "X-AeorSync-Mtime"
@@ -238,3 +239,6 @@ def parse_path(text: str) -> TreePath:
         return parse(decode(text.encode("ascii")))
     except UnicodeEncodeError as error:
         raise BadRequestError("A path in a header must be percent-encoded.") from error
+
+
+add_released_names(__name__)

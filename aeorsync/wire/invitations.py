@@ -9,6 +9,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.paths import ROOT, TreePath, to_names
+from aeorsync.moved import add_released_names
 
 
 class HelloRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -78,3 +79,6 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
 def local_folder_name(path: TreePath) -> str:
     """Return the local name for a server folder on other machines."""
     return to_names(path)[-1] if path != ROOT else "Files"
+
+
+add_released_names(__name__)

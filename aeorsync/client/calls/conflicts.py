@@ -5,6 +5,7 @@ import msgspec
 from aeorsync.client.call import BaseCalls, Call, Consistency, url_path
 from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.moved import add_released_names
 
 _Body = dict[str, str | None]
 _OLD_SERVER_ERRORS = (" has no version  to give up", "pick one version, or give one up, not both")
@@ -185,3 +186,6 @@ class ConflictCalls(BaseCalls):
 
 def _conflict_url(path: str) -> str:
     return url_path("/sync/conflicts", path)
+
+
+add_released_names(__name__)

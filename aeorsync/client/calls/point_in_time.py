@@ -12,6 +12,7 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
+from aeorsync.moved import add_released_names
 
 Moment: TypeAlias = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
@@ -120,3 +121,6 @@ def version_from_entry(entry: Entry) -> Version:
 def to_epoch_ms(at: Moment) -> int:
     """Convert a time to milliseconds since the Unix epoch."""
     return at if isinstance(at, int) else round(at.timestamp() * 1000)
+
+
+add_released_names(__name__)

@@ -12,6 +12,7 @@ from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
 from aeorsync.client.model import Change, Entry, Event, Page
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request
 
 Between: TypeAlias = tuple[int | None, int | None]
@@ -187,3 +188,6 @@ def _query_body(
         if bounds is not None
     }
     return {name: value for name, value in found.items() if value is not None}
+
+
+add_released_names(__name__)
