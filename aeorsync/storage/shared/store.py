@@ -311,13 +311,13 @@ class SharedStore(MovableRecords, SharedChunkStore):
     def news(self) -> CommitListener:
         """Return a listener that is notified when another process commits."""
         try:
-            news = CommitListener(self._conninfo, self._processes.own)
+            listener = CommitListener(self._conninfo, self._processes.own)
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
         self._calm_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._has_news else 0.0
         self._has_news = True
-        return news
+        return listener
 
     def _waiting_nodes(self) -> list[bytes]:
         query = "SELECT name FROM nodes WHERE dropped IS NOT NULL"
