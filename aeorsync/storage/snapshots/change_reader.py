@@ -118,10 +118,10 @@ class ChangeReader:
         while self.version_count < goal and not self.is_finished:
             check()
             self._read_next()
-            if len(self._past) > 2 * (most := _MAX_CHANGES + 3 * self.path_count):
+            if len(self._past) > 2 * (max_changes := _MAX_CHANGES + 3 * self.path_count):
                 self._past.sort(key=time_of)
-                self._dropped_ms = self._past[-most].when
-                del self._past[:-most]
+                self._dropped_ms = self._past[-max_changes].when
+                del self._past[:-max_changes]
 
     @cached_property
     def _key_set(self) -> set[bytes]:
