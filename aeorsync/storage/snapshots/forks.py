@@ -157,9 +157,9 @@ class ForkDraft(Draft):
         again: Version | None = None,
     ) -> Version:
         target = _path(self._fork, path)
-        room = MAX_PATH - len(self._folder) - 1
-        if len(to_key(path)) >= room:
-            text = f"{path[:100]}... is too long for a fork, where a path has up to {room} bytes"
+        max_bytes = MAX_PATH - len(self._folder) - 1
+        if len(to_key(path)) >= max_bytes:
+            text = f"{path[:100]}... is too long for a fork, where a path has up to {max_bytes} bytes"
             raise BadRequestError(text)
         if self._unwritten is not None:
             # Rewrite the record, so that deleting the fork on another node causes a conflict.
@@ -236,8 +236,8 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
     ]
     for path in entries.keys() - skipped if private else ():
         delete_record(draft, _path(fork, path))
-    sights = [sight for path in changed if (sight := draft.live(path)) is not None]
-    return PromotionResult(len(changed), sum(1 for sight in sights if sight.losers), private)
+    sights = [visible for path in changed if (visible := draft.live(path)) is not None]
+    return PromotionResult(len(changed), sum(1 for visible in sights if visible.losers), private)
 
 
 def discard(draft: Draft, fork: Fork) -> None:
