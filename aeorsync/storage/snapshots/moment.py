@@ -209,8 +209,8 @@ def _is_estimated(entry: Entry, line: Timeline) -> bool:
 
 
 def _live_versions(entry: Entry) -> tuple[Version, ...]:
-    sight = visible_versions(entry)
-    return tuple(one for one in (sight.winner, *sight.losers) if not one.deleted)
+    visible = visible_versions(entry)
+    return tuple(one for one in (visible.winner, *visible.losers) if not one.deleted)
 
 
 def _read_snapshot_versions(tree: View, key: bytes) -> tuple[Version, ...]:
@@ -327,9 +327,9 @@ def split_restorable(
     return changes, blocked
 
 
-def _loses_directory(then: PathDifference) -> bool:
+def _loses_directory(difference: PathDifference) -> bool:
     """Whether a path is a directory now but was not at the restore time."""
-    was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (then.was, then.now))
+    was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (difference.was, difference.now))
     return now and not was
 
 
@@ -360,23 +360,23 @@ def restore_moment(
     draft.keys_inside(path)  # concurrent changes below the path affect the result
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
     found, _ = split_restorable(draft.view, found, when_ms, absent)
-    for then in reversed(found):
-        if then.now is not None and (then.was is None or then.was.kind != then.now.kind):
-            _remove(draft, then, access, when_ms)
-    for then in found:
-        if then.versions:
-            _write_back(draft, then, access, is_top=then.path == path)
+    for difference in reversed(found):
+        if difference.now is not None and (difference.was is None or difference.was.kind != difference.now.kind):
+            _remove(draft, difference, access, when_ms)
+    for difference in found:
+        if difference.versions:
+            _write_back(draft, difference, access, is_top=difference.path == path)
     confirmations.confirm_deletions(draft)
     return found
 
 
-def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: bool) -> None:
+def _write_back(draft: Draft, difference: PathDifference, access: Access, *, is_top: bool) -> None:
     """Write the past versions of a path, and recreate any conflict between them."""
-    path, key = then.path, to_key(then.path)
+    path, key = difference.path, to_key(difference.path)
     require_put(draft, path, access)
     refuse_restore(draft.view, path)
     entry = draft.entry(key)
-    if then.versions[0].kind != Kind.DIRECTORY and kind_of(draft.live(path)) == Kind.DIRECTORY:
+    if difference.versions[0].kind != Kind.DIRECTORY and kind_of(draft.live(path)) == Kind.DIRECTORY:
         raise ConflictError(f"{path} is a folder now; move or delete it first")
     above = next(filter(None, map(draft.live, ancestors(path))), None)
     # Within the restored tree, a file at a parent path also existed: two nodes had created both.
@@ -384,24 +384,24 @@ def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: b
         make_folder(draft, parent(path))
     for version in () if entry is None else _live_versions(entry):
         replaced_versions.retain_version(draft, key, version)
-    for version in reversed(then.versions):
-        state = state_of(version, base=restored_base(entry, then.versions))
+    for version in reversed(difference.versions):
+        state = state_of(version, base=restored_base(entry, difference.versions))
         draft.write(path, state, () if entry is None else entry.context)
     draft.mark_possible_collision(path)
 
 
-def _remove(draft: Draft, then: PathDifference, access: Access, when_ms: int) -> None:
+def _remove(draft: Draft, difference: PathDifference, access: Access, when_ms: int) -> None:
     """Delete an entry.
 
     A folder with remaining entries is deleted only to restore a file that coexisted with those
     entries.
     """
-    path = then.path
+    path = difference.path
     if not access.may(path, Op.DELETE):
         raise not_found_error(path)
     kind = kind_of(draft.live(path))
     if kind == Kind.DIRECTORY and draft.has_inside(to_key(path)):
-        if then.was is None:
+        if difference.was is None:
             return
         was = {key for key, _, line in timelines(draft.view, path, when_ms) if line.present}
         if not was.issuperset(draft.keys_inside(path)):
@@ -426,9 +426,9 @@ def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
     found: dict[bytes, list[Deletion]] = {one.version.content.hash: [] for one in versions}
     for key, data in view.tombstones(ROOT) if found else ():
         last = visible_versions(decode_entry(data)).winner
-        places = found.get(last.content.hash)
-        if last.kind == Kind.FILE and places is not None and len(places) < _MAX_DELETIONS:
-            places.append(Deletion(key, last.updated))
+        deletions = found.get(last.content.hash)
+        if last.kind == Kind.FILE and deletions is not None and len(deletions) < _MAX_DELETIONS:
+            deletions.append(Deletion(key, last.updated))
     return found
 
 
