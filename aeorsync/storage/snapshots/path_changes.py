@@ -59,10 +59,10 @@ class PastReader:
     def read(self, key: bytes, entry: Entry) -> PathPast:
         """Return a path's changes before the cutoff time, given its key and entry."""
         rows = self._rows(key)
-        sight = visible_versions(entry)
-        sides = [] if sight.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
-        is_plain = not sides and len(entry.versions) == 1 and sight.is_live
-        may_stop = is_plain and self._arrived_in_order(key, sight.winner, rows)
+        visible = visible_versions(entry)
+        sides = [] if visible.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
+        is_plain = not sides and len(entry.versions) == 1 and visible.is_live
+        may_stop = is_plain and self._arrived_in_order(key, visible.winner, rows)
         replaced, skipped = self._read_replaced_versions(key, rows, may_stop=may_stop)
         # Versions after the first one past the cutoff do not affect the earlier changes.
         versions = (
@@ -75,7 +75,7 @@ class PastReader:
         return PathPast(
             [one for one in _changes(key, files) if one.when < self._before_ms],
             len(versions) + (skipped + 1 if skipped else 0),
-            sight.winner.updated if skipped else _previous_ms(sight.winner, replaced),
+            visible.winner.updated if skipped else _previous_ms(visible.winner, replaced),
         )
 
     def arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
@@ -96,7 +96,7 @@ class PastReader:
         view, prefix = self._view, REPLACED + key + b"\0"
         rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
         start = len(prefix)
-        return [(name, data) for place, data in rows if 0 not in (name := place[start:])]
+        return [(name, data) for record_key_bytes, data in rows if 0 not in (name := record_key_bytes[start:])]
 
     def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
@@ -139,12 +139,12 @@ class PastReader:
         self, key: bytes, entry: Entry, replaced: list[PastVersion]
     ) -> Iterator[PastVersion]:
         """Yield the versions of an entry, omitting a deletion that lost to an edit."""
-        sight = visible_versions(entry)
+        visible = visible_versions(entry)
         since = max((one.until for one in replaced), default=0)
         for version in entry.versions:
             arrival = self.arrival(key, version)
-            is_shown = version == sight.winner or version in sight.losers
-            if version.deleted and not (is_shown and sight.is_live):
+            is_shown = version == visible.winner or version in visible.losers
+            if version.deleted and not (is_shown and visible.is_live):
                 yield PastVersion(version, version.updated, "deleted", since, arrival)
             elif is_shown and not version.deleted:
                 yield PastVersion(version, version.updated, "replaced", arrival=arrival)
