@@ -94,7 +94,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self.disk_space = StorageSpace()
         self.pins = SharedPins(self._waiting_nodes)
         self._processes = ProcessRegistry()
-        self._turn = threading.RLock()
+        self._thread_lock = threading.RLock()
         self._held: Db | None = None
         self._conninfo = conninfo
         objects = Bucket(bucket)
@@ -149,7 +149,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
     @contextmanager
     def write_lock(self) -> Iterator[None]:
         """See the contract."""
-        with self._turn:
+        with self._thread_lock:
             self._lock_holder, self._needed = threading.get_ident(), set()
             try:
                 self._held = self._postgres.run_with_retries(self._acquire_write_lock)
