@@ -57,7 +57,7 @@ class LeaderElection:
                 log.warning("the shared store does not respond", reason=error.message)
                 return
             self._node.leader.address = address
-            if self._store.has_lost:
+            if self._store.has_lost_commits:
                 log.warning("the database lost its last commits; this process is restarting")
                 self._restart()
             elif address is None and not self._is_leader:

@@ -107,7 +107,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._prefetched = {}
         # Whether the database lost commits that this process had seen, as after a failover to a
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
-        self.has_lost = False
+        self.has_lost_commits = False
         self._has_news, self._calm_at = False, 0.0
         self._learning = threading.Lock()
         self._newest = PublishedHead(-1, 0, 0, first_head)
@@ -196,7 +196,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         known = self._newest
         rows = ask(NEWEST, (known.number, known.epoch))
         if known.epoch and not (rows and rows[0][-1]):
-            self.has_lost = True
+            self.has_lost_commits = True
             raise UnavailableError(
                 "the database lost its last commits; this process is restarting"
             )

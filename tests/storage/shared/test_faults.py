@@ -175,8 +175,8 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
     for store in (one, other):
         with pytest.raises(UnavailableError, match="lost"):
             store.refresh_head()
-        assert store.has_lost
-    assert not fresh.has_lost
+        assert store.has_lost_commits
+    assert not fresh.has_lost_commits
 
 
 def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
