@@ -108,7 +108,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         # Whether the database lost commits that this process had seen, as after a failover to a
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
         self.has_lost_commits = False
-        self._has_news, self._calm_at = False, 0.0
+        self._had_listener, self._calm_at = False, 0.0
         self._learning = threading.Lock()
         self._newest = PublishedHead(-1, 0, 0, first_head)
         self._epochs: list[tuple[int, int]] = []
@@ -315,8 +315,8 @@ class SharedStore(MovableRecords, SharedChunkStore):
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
-        self._calm_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._has_news else 0.0
-        self._has_news = True
+        self._calm_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._had_listener else 0.0
+        self._had_listener = True
         return listener
 
     def _waiting_nodes(self) -> list[bytes]:
