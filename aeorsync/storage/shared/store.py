@@ -108,7 +108,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         # Whether the database lost commits that this process had seen, as after a failover to a
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
         self.has_lost_commits = False
-        self._had_listener, self._calm_at = False, 0.0
+        self._had_listener, self._grace_ends_at = False, 0.0
         self._learning = threading.Lock()
         self._newest = PublishedHead(-1, 0, 0, first_head)
         self._epochs: list[tuple[int, int]] = []
@@ -244,7 +244,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         def work(db: Db) -> None:
             self._processes.beat(db, seq if oldest is None else min(seq, oldest), url)
             found[0] = (
-                self._processes.acquire_leader_lease(db, is_grace_over=now >= self._calm_at)
+                self._processes.acquire_leader_lease(db, is_grace_over=now >= self._grace_ends_at)
                 if url
                 else None
             )
@@ -315,7 +315,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
-        self._calm_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._had_listener else 0.0
+        self._grace_ends_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._had_listener else 0.0
         self._had_listener = True
         return listener
 
