@@ -109,7 +109,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
         self.has_lost_commits = False
         self._had_listener, self._grace_ends_at = False, 0.0
-        self._learning = threading.Lock()
+        self._head_lock = threading.Lock()
         self._newest = PublishedHead(-1, 0, 0, first_head)
         self._epochs: list[tuple[int, int]] = []
         # The writer's connection count, and the head number when that connection was made.
@@ -212,7 +212,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         epochs = self._epochs
         if found.epoch != self._newest.epoch:
             epochs = [(epoch, seq) for epoch, seq in reversed(ask(_EPOCHS, (MAX_EPOCHS,)))]
-        with self._learning:
+        with self._head_lock:
             if found.number > self._newest.number:
                 # The order matters: no reader may attribute a new seq to an old epoch.
                 self._epochs = epochs
