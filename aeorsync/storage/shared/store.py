@@ -116,7 +116,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._since = self._opened = 0
         # The time of the last heartbeat, and the seq up to which other processes may have deleted
         # data that open views need.
-        self._heard_at, self._forgotten = wall.monotonic(), -1
+        self._last_heartbeat_at, self._forgotten = wall.monotonic(), -1
         try:
             with self.write_lock():
                 pass
@@ -235,7 +235,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         leader's URL, or None if this process is the leader.
         """
         now = self._wall.monotonic()
-        if now - self._heard_at > DEAD_AFTER_S - HEARTBEAT_S:
+        if now - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S:
             self._forgotten = self.head().seq
         # Read the head first, so that views opened meanwhile use this head or a newer one.
         seq, oldest = self.head().seq, self.pins.oldest()
@@ -250,7 +250,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             )
 
         self._postgres.write(work)
-        self._heard_at = now
+        self._last_heartbeat_at = now
         # An interrupted upload leaves unindexed packs. They would be deleted as garbage while this
         # process still reports their chunks as stored to a client that retries the upload.
         if (synced := self._pending.select_index_batch(())).placed:
@@ -290,7 +290,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             self._find_newest(self._postgres.rows)
             oldest = self.pins.oldest()
             is_old = oldest is not None and oldest <= self._forgotten
-            if is_old or self._wall.monotonic() - self._heard_at > DEAD_AFTER_S - HEARTBEAT_S:
+            if is_old or self._wall.monotonic() - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S:
                 text = (
                     "this process was unresponsive for too long to complete this request; "
                     "try again"

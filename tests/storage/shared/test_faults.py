@@ -184,7 +184,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
 ) -> None:
     store = place.open()
     store._wall = clock = FakeClock()
-    store._heard_at = clock.monotonic()
+    store._last_heartbeat_at = clock.monotonic()
     store.begin_run()
     store.pins.take(store.head)
     with pytest.raises(CorruptError):
