@@ -116,7 +116,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._since = self._opened = 0
         # The time of the last heartbeat, and the seq up to which other processes may have deleted
         # data that open views need.
-        self._last_heartbeat_at, self._forgotten = wall.monotonic(), -1
+        self._last_heartbeat_at, self._unprotected_seq = wall.monotonic(), -1
         try:
             with self.write_lock():
                 pass
@@ -236,7 +236,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         """
         now = self._wall.monotonic()
         if now - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S:
-            self._forgotten = self.head().seq
+            self._unprotected_seq = self.head().seq
         # Read the head first, so that views opened meanwhile use this head or a newer one.
         seq, oldest = self.head().seq, self.pins.oldest()
         found: list[str | None] = [None]
@@ -289,7 +289,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         except CorruptError:
             self._find_newest(self._postgres.rows)
             oldest = self.pins.oldest()
-            is_old = oldest is not None and oldest <= self._forgotten
+            is_old = oldest is not None and oldest <= self._unprotected_seq
             if is_old or self._wall.monotonic() - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S:
                 text = (
                     "this process was unresponsive for too long to complete this request; "
