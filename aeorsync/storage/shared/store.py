@@ -101,7 +101,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._require_empty_bucket = partial(require_unused, objects)
         self._postgres = Postgres(conninfo, wall, self._require_empty_bucket)
         self._claim = BucketClaim(self, self._postgres, objects, wall)
-        self._packs = ObjectPacks(objects, self._announce, self._claim.confirm_upload_target)
+        self._packs = ObjectPacks(objects, self._announce_pack, self._claim.confirm_upload_target)
         self._pack_presence = PackPresenceCache(self._packs, wall)
         self._pending = PendingChunks(self._packs, wall)
         self._prefetched = {}
@@ -138,7 +138,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         """
         self._claim.is_claimed(self._packs, self.known_packs())
 
-    def _announce(self, pack: int) -> None:
+    def _announce_pack(self, pack: int) -> None:
         self._postgres.write(lambda db: announce_pack(db, pack))
 
     @property
