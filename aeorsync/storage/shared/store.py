@@ -180,7 +180,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             number = self._begin_epoch(db, found)
             self._since, self._opened = self._postgres.connected, number
             return self._acquire_write_lock()
-        self._adopt(found, ask)
+        self._adopt_head(found, ask)
         return db
 
     def _begin_epoch(self, db: Db, last: PublishedHead) -> int:
@@ -205,7 +205,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             return known
         return head_from_row(rows[0])
 
-    def _adopt(self, found: PublishedHead, ask: Ask) -> None:
+    def _adopt_head(self, found: PublishedHead, ask: Ask) -> None:
         """Adopt a head as the newest, unless another thread has seen a newer one."""
         if found.number <= self._newest.number:
             return
@@ -225,7 +225,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
     def refresh_head(self) -> bool:
         """See the contract."""
         known, ask = self._newest.number, self._postgres.rows
-        self._adopt(self._find_newest(ask), ask)
+        self._adopt_head(self._find_newest(ask), ask)
         return self._newest.number != known
 
     def beat(self, url: str = "") -> str | None:
@@ -349,7 +349,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             raise
         except UnavailableError as error:
             raise UnavailableError(IN_DOUBT) from error
-        self._adopt(done, self._postgres.rows)
+        self._adopt_head(done, self._postgres.rows)
         self._pending.drop_indexed(synced)
         return removed
 
