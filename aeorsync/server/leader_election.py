@@ -51,7 +51,7 @@ class LeaderElection:
         async with self._lock:
             try:
                 if self._commit_listener is None:
-                    self._commit_listener = await blocking.run(self._store.news)
+                    self._commit_listener = await blocking.run(self._store.open_commit_listener)
                 address = await blocking.run(self._store.beat, self._url)
             except AeorError as error:
                 log.warning("the shared store does not respond", reason=error.message)

@@ -308,7 +308,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             self._find_newest(self._postgres.rows)
         return found
 
-    def news(self) -> CommitListener:
+    def open_commit_listener(self) -> CommitListener:
         """Return a listener that is notified when another process commits."""
         try:
             listener = CommitListener(self._conninfo, self._processes.own)

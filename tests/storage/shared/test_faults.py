@@ -213,9 +213,9 @@ def test_dead_leader_is_replaced_immediately(
 ) -> None:
     monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
-    alive = one.news()
+    alive = one.open_commit_listener()
     assert one.beat("http://one") is None
-    with closing(other.news()):
+    with closing(other.open_commit_listener()):
         for _ in range(3):
             assert other.beat("http://other") == "http://one"
         alive.close()
@@ -229,12 +229,12 @@ def test_database_failover_does_not_change_the_leader(
     monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
     other._wall = clock = FakeClock()
-    with closing(one.news()), closing(other.news()):
+    with closing(one.open_commit_listener()), closing(other.open_commit_listener()):
         assert one.beat("http://one") is None
     # All connections are lost together, and the leader is the last to reconnect.
-    with closing(other.news()):
+    with closing(other.open_commit_listener()):
         assert other.beat("http://other") == "http://one"
-        with closing(one.news()):
+        with closing(one.open_commit_listener()):
             assert one.beat("http://one") is None
             clock.now += 11_000
             assert other.beat("http://other") == "http://one"
