@@ -92,7 +92,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._wall = wall
         self._closed = closed
         self.disk_space = StorageSpace()
-        self.pins = SharedPins(self._waiting_nodes)
+        self.pins = SharedPins(self._list_dropped_nodes)
         self._processes = ProcessRegistry()
         self._thread_lock = threading.RLock()
         self._held: Db | None = None
@@ -319,7 +319,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._had_listener = True
         return listener
 
-    def _waiting_nodes(self) -> list[bytes]:
+    def _list_dropped_nodes(self) -> list[bytes]:
         query = "SELECT name FROM nodes WHERE dropped IS NOT NULL"
         return [row[0] for row in self._postgres.rows(query)]
 
