@@ -73,7 +73,7 @@ class ChangeReader:
         """Scan the entries of the directory."""
         self.path_count = self.file_count = self.version_count = 0
         self._view, self._before_ms = view, before_ms
-        self._past_reader = PastReader(view, before_ms)
+        self._history_reader = PastReader(view, before_ms)
         self._live = KeyFinder(view.head.root, view.cache.read)
         self._tombstones = KeyFinder(view.head.graves, view.cache.read)
         self._keys: list[bytes] = []  # keys of all included paths
@@ -149,7 +149,7 @@ class ChangeReader:
     def _read_path(self, key: bytes) -> int:
         """Read a path's history if it is still unread, and return `PathPast.previous_ms`."""
         if key not in self._previous_ms:
-            past = self._past_reader.read(key, self._entry(key))
+            past = self._history_reader.read(key, self._entry(key))
             self._past += past.changes
             self._previous_ms[key] = past.previous_ms
             self.version_count += past.versions
@@ -210,7 +210,7 @@ class ChangeReader:
         return decode_entry(self._live.get(key) or self._tombstones.get(key) or b"")
 
     def _add_tombstone(self, key: bytes, version: Version) -> None:
-        arrival = self._past_reader.arrival(key, version)
+        arrival = self._history_reader.arrival(key, version)
         since = arrival.when_ms if arrival else default_arrival(version, is_deletion=True)
         if deletion := deletion_of(key, version, since):
             self._last.append(deletion)
