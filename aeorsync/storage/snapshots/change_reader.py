@@ -159,7 +159,7 @@ class ChangeReader:
         is_private = private_root(self._view, directory) is not None
         keys, last, by_dot, edited = self._keys, self._last, self._by_dot, 0
         author_of = dots.author_mark
-        for key, data in self._readable(directory, access):
+        for key, data in self._readable_entries(directory, access):
             versions = decode_entry(data).versions
             version = versions[0]
             if key.find(_STORE) >= 0 and _is_excluded(key, version, is_private=is_private):
@@ -191,7 +191,7 @@ class ChangeReader:
             [successor] = self._entry(paths[-1].key).versions
             heappush(self._incarnations, (-successor.updated, incarnation))
 
-    def _readable(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
+    def _readable_entries(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
         rows = self._view.all_entries(directory)
         if access.is_unrestricted:
             return rows
