@@ -104,7 +104,7 @@ class ChangeReader:
         read, before_ms = self._previous_ms, self._before_ms
         self._last = [one for one in self._last if one.key not in read]
         return [
-            self._marked_if_copy(one) if one.action == "added" else one
+            self._flag_encrypted_copy(one) if one.action == "added" else one
             for one in chain(self._last, self._past)
             if since_ms <= one.when < before_ms
         ]
@@ -249,7 +249,7 @@ class ChangeReader:
         else:
             self._by_time.append((when, key))
 
-    def _marked_if_copy(self, added: FileChange) -> FileChange:
+    def _flag_encrypted_copy(self, added: FileChange) -> FileChange:
         """Mark a new file that may be an encrypted copy: ``a.txt.locked`` beside ``a.txt``.
 
         Ransomware creates such copies, and the mass-deletion guard may be holding the deletions of
