@@ -92,12 +92,12 @@ class ChangeReader:
     @property
     def horizon(self) -> int:
         """The time after which all changes are known, or 0 if the whole history is known."""
-        return max(self._dropped_ms, *self._bounds())
+        return max(self._dropped_ms, *self._latest_time_bounds())
 
     @property
     def is_finished(self) -> bool:
         """Whether `read_more` cannot move the horizon any further."""
-        return max(self._bounds()) <= self._dropped_ms
+        return max(self._latest_time_bounds()) <= self._dropped_ms
 
     def changes(self, since_ms: int) -> list[FileChange]:
         """Return the changes from a time on that are known so far, in no particular order."""
@@ -127,7 +127,7 @@ class ChangeReader:
     def _key_set(self) -> set[bytes]:
         return set(self._keys)
 
-    def _bounds(self) -> tuple[int, int]:
+    def _latest_time_bounds(self) -> tuple[int, int]:
         """Return the latest bound of the paths in `_by_time`, and of those in `_by_dot`."""
         return (
             self._by_time[-1][0] if self._by_time else 0,
@@ -136,7 +136,7 @@ class ChangeReader:
 
     def _read_next(self) -> None:
         """Read the path with the latest bound."""
-        by_time, by_dot = self._bounds()
+        by_time, by_dot = self._latest_time_bounds()
         if by_time >= by_dot:
             self._read_path(self._by_time.pop()[1])
             return
