@@ -217,7 +217,7 @@ async def restore_at(
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
     build_reply = partial(_reply, path, when_ms, private, {one.path for one in blocked})
-    stays = [one for one in found if not one.is_known or one.lacks(absent)]
+    stays = [one for one in found if not one.is_known or one.has_missing_content(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*stays, *blocked)]
     if is_dry:
 

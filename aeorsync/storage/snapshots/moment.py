@@ -73,7 +73,7 @@ class PathDifference(msgspec.Struct, frozen=True):
         """All versions at that time, best first."""
         return () if self.was is None else (self.was, *self.others)
 
-    def lacks(self, absent: AbstractSet[Content]) -> bool:
+    def has_missing_content(self, absent: AbstractSet[Content]) -> bool:
         """Whether the content of any version is in ``absent``, the unavailable contents."""
         return any(version.content in absent for version in self.versions)
 
@@ -309,7 +309,7 @@ def split_restorable(
     if any entry in it is kept, such as a file that is hidden from the API key. Such a directory
     blocks a file that previously had its path.
     """
-    possible = [one for one in found if one.is_known and not one.lacks(absent)]
+    possible = [one for one in found if one.is_known and not one.has_missing_content(absent)]
     staying = _remaining_paths(view, possible)
     staying_or_back = {*staying, *(one.path for one in possible if one.was is not None)}
     holding = {up for path in staying_or_back for up in ancestors(path)}
