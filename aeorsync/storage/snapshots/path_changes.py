@@ -58,7 +58,7 @@ class PastReader:
 
     def read(self, key: bytes, entry: Entry) -> PathPast:
         """Return a path's changes before the cutoff time, given its key and entry."""
-        rows = self._rows(key)
+        rows = self._replaced_version_rows(key)
         visible = visible_versions(entry)
         sides = [] if visible.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
         is_plain = not sides and len(entry.versions) == 1 and visible.is_live
@@ -91,7 +91,7 @@ class PastReader:
             self._has_arrivals = found is not None and found <= record_key(key, _LAST_DOT)
         return self._has_arrivals
 
-    def _rows(self, key: bytes) -> list[_Row]:
+    def _replaced_version_rows(self, key: bytes) -> list[_Row]:
         """Return the tombstones that store the replaced versions of a path, oldest first."""
         view, prefix = self._view, REPLACED + key + b"\0"
         rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
