@@ -64,7 +64,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.disk_space import StorageSpace
 
-Ask: TypeAlias = Callable[[str, Values], Sequence[tuple[Any, ...]]]
+QueryRunner: TypeAlias = Callable[[str, Values], Sequence[tuple[Any, ...]]]
 """Returns the rows of a query."""
 _LOCK: Final = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1 FROM turn FOR UPDATE"
 _EPOCHS: Final = "SELECT epoch, seq FROM epochs ORDER BY number DESC LIMIT %s"
@@ -192,7 +192,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         db.execute("COMMIT")
         return found.number
 
-    def _find_newest(self, ask: Ask) -> PublishedHead:
+    def _find_newest(self, ask: QueryRunner) -> PublishedHead:
         known = self._newest
         rows = ask(NEWEST, (known.number, known.epoch))
         if known.epoch and not (rows and rows[0][-1]):
@@ -205,7 +205,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             return known
         return head_from_row(rows[0])
 
-    def _adopt_head(self, found: PublishedHead, ask: Ask) -> None:
+    def _adopt_head(self, found: PublishedHead, ask: QueryRunner) -> None:
         """Adopt a head as the newest, unless another thread has seen a newer one."""
         if found.number <= self._newest.number:
             return
