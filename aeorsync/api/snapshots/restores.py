@@ -32,7 +32,7 @@ from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditio
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.snapshots import restore
-from aeorsync.storage.snapshots.beginning import earliest_time
+from aeorsync.storage.snapshots.beginning import earliest_restore_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
@@ -231,7 +231,7 @@ async def restore_at(
                 else listed
             )
             with node.repository.view() as view:
-                earliest = earliest_time(view, path, when_ms, found, access)
+                earliest = earliest_restore_time(view, path, when_ms, found, access)
             reply = build_reply(listed, rest, None, limit or _MAX_LISTED)
             facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
             unversioned = _unversioned(call, path) or UNSET

@@ -19,7 +19,7 @@ _PAUSE_MS: Final = 60_000
 """Files that arrive with gaps of at most this length belong to the same upload."""
 
 
-def earliest_time(
+def earliest_restore_time(
     view: View, path: TreePath, when_ms: int, found: Sequence[PathDifference], access: Access
 ) -> int | None:
     """Return the earliest useful restore time if a path had no file up to ``when_ms``.
