@@ -65,7 +65,7 @@ def timeline_page(
         paired = pair_renames(reader.changes(horizon - MAX_GAP_MS))
         changes = [one for one in paired if one.when < before_ms]
         groups = group_changes(
-            _with_moves_out(view, directory, access, changes), reader.file_count
+            _mark_moves_out_as_renames(view, directory, access, changes), reader.file_count
         )
         found = list(islice(groups, limit + 1))
         complete = _complete_groups(found, horizon)
@@ -98,7 +98,7 @@ def _is_directory(view: View, path: TreePath, access: Access) -> bool:
     return last is not None and last.kind == Kind.DIRECTORY and not last.is_purge
 
 
-def _with_moves_out(
+def _mark_moves_out_as_renames(
     view: View, directory: TreePath, access: Access, changes: list[FileChange]
 ) -> list[FileChange]:
     """Return the changes, with a rename in place of each deletion caused by a move out.
