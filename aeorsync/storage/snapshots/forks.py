@@ -6,7 +6,7 @@ entries in the system namespace, so the usual code persists, replicates and merg
     in the fork       in the current tree
     -----------       -------------------
     /a.txt written    /.aeordb-system/forks/<id>/a.txt
-    /a.txt deleted    a live entry at the same path, with the content type `GONE`; a tombstone
+    /a.txt deleted    a live entry at the same path, with the content type `DELETION_MARKER_TYPE`; a tombstone
                       would mean that the fork has not changed /a.txt
     not changed       no entry; readers see the base tree
 
@@ -48,7 +48,7 @@ from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below
 
-GONE = "\0gone"
+DELETION_MARKER_TYPE = "\0gone"
 """Content type that marks a deletion in a fork. No HTTP header can contain this value."""
 _NOTHING = Content(content_hash(b""), 0)
 
@@ -293,7 +293,7 @@ def _deletion_marker(state: PathState) -> PathState:
     return PathState(
         kind=Kind.FILE,
         content=_NOTHING,
-        content_type=GONE,
+        content_type=DELETION_MARKER_TYPE,
         mtime=state.mtime,
         created=state.created,
         base=state.base,
@@ -314,7 +314,7 @@ def _live_as_seen(data: bytes) -> bytes | None:
 
 
 def _version_as_seen(version: Version) -> Version:
-    if version.content_type != GONE:
+    if version.content_type != DELETION_MARKER_TYPE:
         return version
     return msgspec.structs.replace(version, deleted=True, content_type="")
 
