@@ -66,7 +66,7 @@ class ForkView(View):
 
     def live_data(self, key: bytes) -> bytes | None:
         data = self._changed.live_data(_overlay_key(self._folder, key))
-        return self._base.live_data(key) if data is None else _live_as_seen(data)
+        return self._base.live_data(key) if data is None else _to_live_fork_data(data)
 
     def live_items(
         self, start: bytes = b"", stop: bytes | None = None
@@ -80,7 +80,7 @@ class ForkView(View):
             _, is_kept, data = next(rows)
             if is_kept:
                 yield key, data
-            elif (seen := _live_as_seen(data)) is not None:
+            elif (seen := _to_live_fork_data(data)) is not None:
                 yield key, seen
 
     def entry(self, key: bytes) -> Entry | None:
@@ -308,7 +308,7 @@ def _to_fork_entry(entry: Entry) -> Entry | None:
     return Entry(tuple(map(_version_as_seen, versions)))
 
 
-def _live_as_seen(data: bytes) -> bytes | None:
+def _to_live_fork_data(data: bytes) -> bytes | None:
     entry = _to_fork_entry(decode_entry(data))
     return encode_entry(entry) if entry is not None and visible_versions(entry).is_live else None
 
