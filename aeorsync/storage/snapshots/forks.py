@@ -305,7 +305,7 @@ def _to_fork_entry(entry: Entry) -> Entry | None:
     versions = [version for version in entry.versions if not version.deleted]
     if not versions:
         return None
-    return Entry(tuple(map(_version_as_seen, versions)))
+    return Entry(tuple(map(_to_fork_version, versions)))
 
 
 def _to_live_fork_data(data: bytes) -> bytes | None:
@@ -313,7 +313,7 @@ def _to_live_fork_data(data: bytes) -> bytes | None:
     return encode_entry(entry) if entry is not None and visible_versions(entry).is_live else None
 
 
-def _version_as_seen(version: Version) -> Version:
+def _to_fork_version(version: Version) -> Version:
     if version.content_type != DELETION_MARKER_TYPE:
         return version
     return msgspec.structs.replace(version, deleted=True, content_type="")
