@@ -232,7 +232,7 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
     changed = [
         path
         for path, entry in entries.items()
-        if path not in skipped and _promote_one(draft, base, path, entry)
+        if path not in skipped and _promote_path(draft, base, path, entry)
     ]
     for path in entries.keys() - skipped if private else ():
         delete_record(draft, _path(fork, path))
@@ -247,7 +247,7 @@ def discard(draft: Draft, fork: Fork) -> None:
     delete_record(draft, fork.path)
 
 
-def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
+def _promote_path(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
     """Write one path of a fork, based on the versions in the fork's base tree.
 
     Returns whether the path was written.
