@@ -98,7 +98,7 @@ class ForkView(View):
                 yield own, self._base.live_data(own), self.live_data(own)
 
     def mark(self, folder: TreePath) -> bytes:
-        return self._base.mark(folder) + self._changed.mark(_path(self.fork, folder))
+        return self._base.mark(folder) + self._changed.mark(_overlay_path(self.fork, folder))
 
     def has_inside(self, key: bytes) -> bool:
         return next(self.live_items(*below(key)), None) is not None
@@ -156,7 +156,7 @@ class ForkDraft(Draft):
         context: Vector | None = None,
         again: Version | None = None,
     ) -> Version:
-        target = _path(self._fork, path)
+        target = _overlay_path(self._fork, path)
         max_bytes = MAX_PATH - len(self._folder) - 1
         if len(to_key(path)) >= max_bytes:
             text = f"{path[:100]}... is too long for a fork, where a path has up to {max_bytes} bytes"
@@ -175,7 +175,7 @@ class ForkDraft(Draft):
 
     def _copy_unseen_inherited(self, path: TreePath, context: Vector) -> None:
         """Copy into the fork the inherited versions of a path that ``context`` does not cover."""
-        target = _path(self._fork, path)
+        target = _overlay_path(self._fork, path)
         own, inherited = self._draft.entry(to_key(target)), self._base.sight(path)
         if inherited is None or (own is not None and _to_fork_entry(own) is not None):
             return
@@ -196,7 +196,7 @@ class ForkDraft(Draft):
 
     def _changed_inside(self, path: TreePath) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a path that the fork has changed, and whether each is live."""
-        for key in self._draft.keys_inside(_path(self._fork, path)):
+        for key in self._draft.keys_inside(_overlay_path(self._fork, path)):
             own = key[len(self._folder) + 1 :]
             entry = self.entry(own)
             yield own, entry is not None and visible_versions(entry).is_live
@@ -235,7 +235,7 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
         if path not in skipped and _promote_path(draft, base, path, entry)
     ]
     for path in entries.keys() - skipped if private else ():
-        delete_record(draft, _path(fork, path))
+        delete_record(draft, _overlay_path(fork, path))
     sights = [visible for path in changed if (visible := draft.live(path)) is not None]
     return PromotionResult(len(changed), sum(1 for visible in sights if visible.losers), private)
 
@@ -324,5 +324,5 @@ def _overlay_key(folder: bytes, key: bytes) -> bytes:
     return folder + b"\0" + key
 
 
-def _path(fork: Fork, path: TreePath) -> TreePath:
+def _overlay_path(fork: Fork, path: TreePath) -> TreePath:
     return fork.folder if path == ROOT else TreePath(fork.folder + path)
