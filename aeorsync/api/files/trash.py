@@ -54,7 +54,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.operations import DeletedPath, list_deleted_together
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.snapshots.history import readable_target
+from aeorsync.storage.snapshots.history import readable_move_target
 from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, refuse_restore
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
@@ -214,7 +214,7 @@ def _tombstones(
 def _deleted_item(
     view: View, access: rules.Access, path: TreePath, version: Version
 ) -> DeletedItem:
-    moved_to = readable_target(view, path, access)
+    moved_to = readable_move_target(view, path, access)
     return DeletedItem(
         path=path,
         name=paths.name(path),

@@ -71,11 +71,11 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
         kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
-        moves, moved_to = _moves(view, path, access), readable_target(view, path, access)
+        moves, moved_to = _moves(view, path, access), readable_move_target(view, path, access)
     return History(list(_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 
-def readable_target(view: View, path: TreePath, access: Access) -> TreePath | None:
+def readable_move_target(view: View, path: TreePath, access: Access) -> TreePath | None:
     """Return the destination of a moved path; None if it was not moved or is unreadable."""
     move = move_records.moved_to(view, path)
     return move.target if move is not None and access.may(move.target, Op.READ) else None
