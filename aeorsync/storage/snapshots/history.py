@@ -72,7 +72,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
         moves, moved_to = _moves(view, path, access), readable_move_target(view, path, access)
-    return History(list(_steps(points))[::-1], unseen, head, past, moves, moved_to)
+    return History(list(_build_history_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 
 def readable_move_target(view: View, path: TreePath, access: Access) -> TreePath | None:
@@ -158,7 +158,7 @@ def discarded_versions(
 _Point: TypeAlias = tuple[Snapshot | None, int, Entry | None]
 
 
-def _steps(points: list[_Point]) -> Iterator[HistoryStep]:
+def _build_history_steps(points: list[_Point]) -> Iterator[HistoryStep]:
     last: Version | None = None
     for snapshot, when, entry in points:
         now = None if entry is None else visible_versions(entry).winner
