@@ -71,7 +71,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
         kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
-        moves, moved_to = _moves(view, path, access), readable_move_target(view, path, access)
+        moves, moved_to = _readable_moves(view, path, access), readable_move_target(view, path, access)
     return History(list(_build_history_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 
@@ -86,7 +86,7 @@ def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[Pas
 
     The versions carry the file's current identity, so that restoring one counts as an edit.
     """
-    moves = _moves(view, path, access)
+    moves = _readable_moves(view, path, access)
     for move in moves:
         for one in past_versions(view, move.source):
             if one.version.created == move.source_created and one.arrived_ms <= move.when_ms:
@@ -101,7 +101,7 @@ def find_earlier_version(
     return next((version for version in found if version.id == version_id), None)
 
 
-def _moves(view: View, path: TreePath, access: Access) -> list[Move]:
+def _readable_moves(view: View, path: TreePath, access: Access) -> list[Move]:
     """Return the moves that brought a file to a path, up to the first unreadable source."""
     entry = view.entry(to_key(path))
     last = None if entry is None else visible_versions(entry).winner
