@@ -51,7 +51,7 @@ _MAX_MOVES: Final = 8
 """Maximum number of consecutive moves that are traced back."""
 _SAMPLE: Final = 100
 """Number of a folder's files that are used to find its previous path."""
-NEAR_MS: Final = 3_600_000
+MOVE_WINDOW_MS: Final = 3_600_000
 """Maximum time between the two halves of a move. Moving a large folder is slow."""
 _MAX_DELETIONS: Final = 1000
 """Maximum number of deletions that are tracked for the same content."""
@@ -469,7 +469,7 @@ def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[by
     near = [
         one
         for one in deletions.get(first.version.content.hash, ())
-        if one.key != key and first.arrived_ms - NEAR_MS <= one.when_ms <= first.until + NEAR_MS
+        if one.key != key and first.arrived_ms - MOVE_WINDOW_MS <= one.when_ms <= first.until + MOVE_WINDOW_MS
     ]
 
     def rank(one: Deletion) -> tuple[bool, int]:
