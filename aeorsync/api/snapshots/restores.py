@@ -36,7 +36,7 @@ from aeorsync.storage.snapshots.beginning import earliest_restore_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
-    differences,
+    differences_since,
     restore_moment,
     snapshots_around,
     split_restorable,
@@ -199,7 +199,7 @@ async def restore_at(
     def look() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:
         around = snapshots_around(node.repository, when_ms)
         with node.repository.view() as view:
-            found = differences(view, path, when_ms, access, around)
+            found = differences_since(view, path, when_ms, access, around)
             if is_dry and (root := private_root(view, path)):
                 return around, found, [root]  # its clients read history this way
             refuse_restore(view, path)

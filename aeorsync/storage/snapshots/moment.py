@@ -90,7 +90,7 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
     return [first for side in local_state for first in islice(side, 1)]
 
 
-def differences(
+def differences_since(
     view: View, path: TreePath, when_ms: int, access: Access, around: Sequence[Snapshot] = ()
 ) -> list[PathDifference]:
     """Return the readable paths at or below a path that were different at a given time.
@@ -358,7 +358,7 @@ def restore_moment(
     paths.
     """
     draft.keys_inside(path)  # concurrent changes below the path affect the result
-    found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
+    found, _ = without_private(draft.view, differences_since(draft.view, path, when_ms, access, around))
     found, _ = split_restorable(draft.view, found, when_ms, absent)
     for difference in reversed(found):
         if difference.now is not None and (difference.was is None or difference.was.kind != difference.now.kind):

@@ -23,7 +23,7 @@ from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.moment import differences, restore_moment
+from aeorsync.storage.snapshots.moment import differences_since, restore_moment
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import alone, snapshot
@@ -220,7 +220,7 @@ class World:
         """Return the tree that a dry run promises."""
         with node.view() as view:
             tree = entries_of(view)
-            for then in differences(view, ROOT, when_ms, EVERYTHING):
+            for then in differences_since(view, ROOT, when_ms, EVERYTHING):
                 assert then.is_known, f"{then.path} at {when_ms}\n" + "\n".join(self.log)
                 tree[then.path] = tuple(one.content.hash for one in then.versions)
         return with_implied_directories({path: hashes for path, hashes in tree.items() if hashes})

@@ -14,7 +14,7 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
-    differences,
+    differences_since,
     restore_moment,
     snapshots_around,
 )
@@ -106,9 +106,9 @@ def test_moved_and_edited_folder_is_restorable_at_both_paths(node, clock, by_han
     later(clock)
     put(node, "/f/a", b"after all")
     with node.view() as view:
-        [one] = differences(view, parse("/f/a"), then, EVERYTHING)
+        [one] = differences_since(view, parse("/f/a"), then, EVERYTHING)
         assert one.was_at == "/d/a"
-        assert all(one.is_known for one in differences(view, parse("/"), then, EVERYTHING))
+        assert all(one.is_known for one in differences_since(view, parse("/"), then, EVERYTHING))
     _, before = go_back(node, then, "/f")
     assert files(node) == {"/f/a": b"old", "/f/sub/b": b"old, too"}
     go_back(node, before, "/f")
@@ -126,7 +126,7 @@ def test_history_from_an_unreadable_source_path_is_hidden(node, clock) -> None:
     put(node, "/shown/a", b"newest")
     reader = Access.read_only(["/shown/**"], [])
     with node.view() as view:
-        [one] = differences(view, parse("/shown/a"), then, reader)
+        [one] = differences_since(view, parse("/shown/a"), then, reader)
     assert one.was is None
 
 
@@ -211,7 +211,7 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(
         put(node, "/f", b"after")
     for when, text in ((both, b"theirs"), (only_mine, b"mine")):
         with node.view() as view:
-            for one in differences(view, parse("/f"), when, EVERYTHING):
+            for one in differences_since(view, parse("/f"), when, EVERYTHING):
                 assert view.entry(b"f").version(one.was.id) or find_past_version(
                     view, parse("/f"), one.was.id
                 )
@@ -246,7 +246,7 @@ def test_a_change_by_a_clock_that_was_far_behind_is_reported_as_unknown(
         put(node, "/f", b"damaged")
     clock.now += 10 * DAY_MS
     with node.view() as view:
-        [one] = differences(view, parse("/"), then, EVERYTHING)
+        [one] = differences_since(view, parse("/"), then, EVERYTHING)
     assert (one.path, one.is_known) == ("/f", False)
 
 
