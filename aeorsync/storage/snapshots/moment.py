@@ -116,7 +116,7 @@ def differences_since(
     )
     found = []
     for key, state in sorted(states.items()):
-        is_different = not state.is_known or not _are_same(state.was, state.now)
+        is_different = not state.is_known or not _have_same_states(state.was, state.now)
         if is_different and access.may(from_key(key), Op.READ):
             was_at = None if state.key == key else from_key(state.key)
             was, now = (next(iter(versions), None) for versions in (state.was, state.now))
@@ -125,7 +125,7 @@ def differences_since(
     return found
 
 
-def _are_same(was: Sequence[Version], now: Sequence[Version]) -> bool:
+def _have_same_states(was: Sequence[Version], now: Sequence[Version]) -> bool:
     return len(was) == len(now) and all(map(is_same_state, was, now))
 
 
