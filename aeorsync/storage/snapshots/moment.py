@@ -157,7 +157,7 @@ def _read_subtree_state(
     undated: dict[bytes, Version] = {}
     trees = [view.at(*snapshot.trees) for snapshot in around]
     for key, entry, line in timelines(view, path, when_ms):
-        state = _state(key, entry, line, trees)
+        state = _state_at_time(key, entry, line, trees)
         first = line.first_after
         if state.is_known and state.was == state.now and first is None:
             subtree.was_empty &= not state.was
@@ -174,7 +174,7 @@ def _read_subtree_state(
     return subtree
 
 
-def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _State:
+def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _State:
     """Return the past state of a key. ``trees`` are snapshots from about that time."""
     now = _live_versions(entry)
     if line.is_undated:
