@@ -169,7 +169,7 @@ def _read_subtree_state(
             undated[key] = entry.versions[0]
     for tree in trees[-1:] if around and around[-1].created_at >= when_ms else ():
         subtree.states.update(_find_snapshot_only_files(view, tree, path, when_ms))
-    _find_moved(view, subtree, undated, when_ms)
+    _detect_unrecorded_moves(view, subtree, undated, when_ms)
     subtree.was_empty &= all(not one.was and one.is_known for one in subtree.states.values())
     return subtree
 
@@ -235,7 +235,7 @@ def _find_snapshot_only_files(
 # Move detection
 
 
-def _find_moved(
+def _detect_unrecorded_moves(
     view: View, subtree: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int
 ) -> None:
     """Detect files that were moved by older nodes, which do not record arrivals.
