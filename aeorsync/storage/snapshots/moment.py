@@ -316,7 +316,7 @@ def split_restorable(
     changes: list[PathDifference] = []
     blocked: list[PathDifference] = []
     for one in possible:
-        if one.path not in holding or not _loses_directory(one):
+        if one.path not in holding or not _became_directory(one):
             changes.append(one)
         elif one.was is not None:
             was = {key for key, _, line in timelines(view, one.path, when_ms) if line.present}
@@ -327,7 +327,7 @@ def split_restorable(
     return changes, blocked
 
 
-def _loses_directory(difference: PathDifference) -> bool:
+def _became_directory(difference: PathDifference) -> bool:
     """Whether a path is a directory now but was not at the restore time."""
     was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (difference.was, difference.now))
     return now and not was
@@ -336,7 +336,7 @@ def _loses_directory(difference: PathDifference) -> bool:
 def _remaining_paths(view: View, changes: Sequence[PathDifference]) -> set[TreePath]:
     """Return the paths that the changes leave in the directories that they would remove."""
     gone = {one.path for one in changes if one.was is None}
-    removed = {one.path for one in changes if _loses_directory(one)}
+    removed = {one.path for one in changes if _became_directory(one)}
     outermost = (path for path in removed if removed.isdisjoint(ancestors(path)))
     inside = (from_key(key) for path in outermost for key, _ in view.walk(path, system=True))
     return {path for path in inside if path not in gone}
