@@ -37,7 +37,7 @@ from aeorsync.storage.snapshots.history import find_earlier_version, losing_vers
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
     differences_since,
-    restore_moment,
+    restore_to_time,
     snapshots_around,
     split_restorable,
     without_private,
@@ -245,7 +245,7 @@ async def restore_at(
     def operation(draft: Draft) -> tuple[list[PathDifference], int]:
         require(draft)
         before = draft.start_new_millisecond() - 1
-        return restore_moment(draft, path, when_ms, access, absent, around), before
+        return restore_to_time(draft, path, when_ms, access, absent, around), before
 
     def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:
         restored, before = done

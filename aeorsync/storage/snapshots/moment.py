@@ -342,7 +342,7 @@ def _remaining_paths(view: View, changes: Sequence[PathDifference]) -> set[TreeP
     return {path for path in inside if path not in gone}
 
 
-def restore_moment(
+def restore_to_time(
     draft: Draft,
     path: TreePath,
     when_ms: int,

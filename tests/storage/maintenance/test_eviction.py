@@ -13,7 +13,7 @@ from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moment import restore_moment
+from aeorsync.storage.snapshots.moment import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
 from tests.storage.maintenance.test_thinning import SIZE, Disk
 from tests.storage.shortcuts import alone, held, winner
@@ -108,7 +108,7 @@ def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protecte
     bad = rewrite(node, "bad", PATHS[1:])
     clock.now += DAY_MS
     for path in PATHS[1:]:
-        do(node, restore_moment, parse(path), before_ms, EVERYTHING)
+        do(node, restore_to_time, parse(path), before_ms, EVERYTHING)
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()

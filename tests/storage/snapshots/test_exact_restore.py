@@ -23,7 +23,7 @@ from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.moment import differences_since, restore_moment
+from aeorsync.storage.snapshots.moment import differences_since, restore_to_time
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import alone, snapshot
@@ -211,7 +211,7 @@ class World:
     def restore_to(self, node: Repository, when_ms: int) -> None:
         self.log[-1] += f" {when_ms}"
         try:
-            do(node, restore_moment, ROOT, when_ms, EVERYTHING)
+            do(node, restore_to_time, ROOT, when_ms, EVERYTHING)
         except (BadRequestError, ConflictError, NotFoundError) as error:
             pytest.fail(f"{error}\n" + "\n".join(self.log))
         assert tree_of(node) == self.trees[when_ms], "\n".join(self.log)

@@ -15,7 +15,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
     differences_since,
-    restore_moment,
+    restore_to_time,
     snapshots_around,
 )
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, SETTLED
@@ -50,7 +50,7 @@ def go_back(
 
     def operation(draft):
         before = draft.start_new_millisecond() - 1
-        return restore_moment(draft, parse(path), when_ms, access), before
+        return restore_to_time(draft, parse(path), when_ms, access), before
 
     return node.commit(operation, alone=True).result(30)
 
@@ -188,7 +188,7 @@ def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_del
     with node.view() as view:
         past = [*view.tombstones(REPLACED_PATH, system=True), *view.tombstones()]
     node.remove_tombstones([(key, decode_entry(data)) for key, data in past]).result()
-    do(node, restore_moment, "/", then, EVERYTHING, around=snapshots_around(node, then))
+    do(node, restore_to_time, "/", then, EVERYTHING, around=snapshots_around(node, then))
     assert files(node) == {"/f": b"in a snapshot"}
 
 
