@@ -365,12 +365,12 @@ def restore_to_time(
             _remove(draft, difference, access, when_ms)
     for difference in found:
         if difference.versions:
-            _write_back(draft, difference, access, is_top=difference.path == path)
+            _write_past_versions(draft, difference, access, is_top=difference.path == path)
     confirmations.confirm_deletions(draft)
     return found
 
 
-def _write_back(draft: Draft, difference: PathDifference, access: Access, *, is_top: bool) -> None:
+def _write_past_versions(draft: Draft, difference: PathDifference, access: Access, *, is_top: bool) -> None:
     """Write the past versions of a path, and recreate any conflict between them."""
     path, key = difference.path, to_key(difference.path)
     require_put(draft, path, access)
