@@ -250,7 +250,7 @@ def _detect_unrecorded_moves(
     unsure = {
         key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known
     }
-    deletions = _deletions_of(view, unsure.values())
+    deletions = _find_deletions_by_content(view, unsure.values())
     for key, first in unsure.items():
         if any(origins(key, first, deletions)):
             subtree.states[key] = subtree.states[key]._replace(is_known=True)
@@ -259,7 +259,7 @@ def _detect_unrecorded_moves(
 def _find_previous_path(view: View, path: TreePath, subtree: _SubtreeState) -> TreePath | None:
     """Return the previous path of a moved folder or file, or None if there is none."""
     some = dict(islice(subtree.firsts.items(), _SAMPLE))
-    deletions = _deletions_of(view, some.values())
+    deletions = _find_deletions_by_content(view, some.values())
     for key, first in some.items():
         inside = key[len(to_key(path)) :]
         for origin in origins(key, first, deletions):
@@ -421,7 +421,7 @@ Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
 """Deletions, indexed by content hash."""
 
 
-def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
+def _find_deletions_by_content(view: View, versions: Iterable[PastVersion]) -> Deletions:
     """Find where the contents of ``versions`` were deleted. Blocking; reads all tombstones."""
     found: dict[bytes, list[Deletion]] = {one.version.content.hash: [] for one in versions}
     for key, data in view.tombstones(ROOT) if found else ():
