@@ -243,7 +243,7 @@ def _detect_unrecorded_moves(
     ``subtree`` holds the states without move detection and is updated in place. ``deleted`` holds
     the last version of each deleted file that appears to have existed at that time.
     """
-    for key, came in arrivals(view, deleted).items():
+    for key, came in infer_move_times(view, deleted).items():
         if came > when_ms:
             subtree.states[key] = _State(key, (), ())
             subtree.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
@@ -432,7 +432,7 @@ def _find_deletions_by_content(view: View, versions: Iterable[PastVersion]) -> D
     return found
 
 
-def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
+def infer_move_times(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
     """Return the times at which the server moved deleted files to their last paths.
 
     ``deleted`` maps each file's key to its last version, which is a deletion. Times are in
