@@ -13,7 +13,7 @@ Past versions are thinned after an hour. From then on the result may be a slight
 unless a snapshot from about that time contains the exact version.
 
 If a path did not exist at that time because it was moved there later, its state is taken from its
-previous path (`origins`).
+previous path (`candidate_source_keys`).
 
 The versions that a restore replaces are retained, so a restore can be undone like any other
 change.
@@ -252,7 +252,7 @@ def _detect_unrecorded_moves(
     }
     deletions = _find_deletions_by_content(view, unsure.values())
     for key, first in unsure.items():
-        if any(origins(key, first, deletions)):
+        if any(candidate_source_keys(key, first, deletions)):
             subtree.states[key] = subtree.states[key]._replace(is_known=True)
 
 
@@ -262,7 +262,7 @@ def _find_previous_path(view: View, path: TreePath, subtree: _SubtreeState) -> T
     deletions = _find_deletions_by_content(view, some.values())
     for key, first in some.items():
         inside = key[len(to_key(path)) :]
-        for origin in origins(key, first, deletions):
+        for origin in candidate_source_keys(key, first, deletions):
             before = origin[: len(origin) - len(inside)]
             if origin.endswith(inside) and before != to_key(path):
                 return from_key(before)
@@ -457,7 +457,7 @@ def _identity(version: Version) -> tuple[Content, int, int]:
     return version.content, version.created, version.mtime
 
 
-def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[bytes]:
+def candidate_source_keys(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[bytes]:
     """Yield the keys that a file may have had before ``key``, the most likely first.
 
     Older nodes and clients record a move only as a deletion and a new file. A file is therefore
