@@ -79,7 +79,7 @@ class ChangeReader:
         self._keys: list[bytes] = []  # keys of all included paths
         self._last: list[FileChange] = []  # each is valid only until its path's history is read
         self._past: list[FileChange] = []  # changes of the paths whose history was read
-        self._previous_ms: dict[bytes, int] = {}  # see `PathPast`
+        self._previous_ms: dict[bytes, int] = {}  # see `PathHistory`
         self._dropped_ms = 0  # changes up to this time were dropped from memory
         # Unread paths, sorted by their bound, or for each incarnation by their predecessor's dot.
         self._by_time: list[tuple[int, bytes]] = []
@@ -147,7 +147,7 @@ class ChangeReader:
             heappush(self._incarnations, (-bound_ms, incarnation))
 
     def _read_path(self, key: bytes) -> int:
-        """Read a path's history if it is still unread, and return `PathPast.previous_ms`."""
+        """Read a path's history if it is still unread, and return `PathHistory.previous_ms`."""
         if key not in self._previous_ms:
             past = self._history_reader.read(key, self._entry(key))
             self._past += past.changes

@@ -36,7 +36,7 @@ _Row: TypeAlias = tuple[bytes, bytes]
 """The name and encoded entry of a tombstone that stores a replaced version."""
 
 
-class PathPast(NamedTuple):
+class PathHistory(NamedTuple):
     """The changes of a path, with statistics from reading its history."""
 
     changes: list[FileChange]
@@ -56,7 +56,7 @@ class PastReader:
         self._records = KeyFinder(view.head.graves, view.cache.read)
         self._directory, self._has_arrivals = b"", False
 
-    def read(self, key: bytes, entry: Entry) -> PathPast:
+    def read(self, key: bytes, entry: Entry) -> PathHistory:
         """Return a path's changes before the cutoff time, given its key and entry."""
         rows = self._replaced_version_rows(key)
         visible = visible_versions(entry)
@@ -72,7 +72,7 @@ class PastReader:
         )
         files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
         files.sort(key=attrgetter("arrived_ms"))
-        return PathPast(
+        return PathHistory(
             [one for one in _changes(key, files) if one.when < self._before_ms],
             len(versions) + (skipped + 1 if skipped else 0),
             visible.winner.updated if skipped else _previous_ms(visible.winner, replaced),
