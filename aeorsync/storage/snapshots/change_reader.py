@@ -36,7 +36,7 @@ from aeorsync.core.timeline.changes import FileChange, time_of, without_extensio
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import default_arrival
-from aeorsync.storage.snapshots.path_changes import PastReader, change_of, deletion_of
+from aeorsync.storage.snapshots.path_changes import PathHistoryReader, change_of, deletion_of
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 
@@ -73,7 +73,7 @@ class ChangeReader:
         """Scan the entries of the directory."""
         self.path_count = self.file_count = self.version_count = 0
         self._view, self._before_ms = view, before_ms
-        self._history_reader = PastReader(view, before_ms)
+        self._history_reader = PathHistoryReader(view, before_ms)
         self._live = KeyFinder(view.head.root, view.cache.read)
         self._tombstones = KeyFinder(view.head.graves, view.cache.read)
         self._keys: list[bytes] = []  # keys of all included paths

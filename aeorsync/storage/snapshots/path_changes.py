@@ -45,7 +45,7 @@ class PathHistory(NamedTuple):
     previous_ms: int
 
 
-class PastReader:
+class PathHistoryReader:
     """Reads path histories, fastest in key order. Blocking and not thread-safe."""
 
     def __init__(self, view: View, before_ms: int) -> None:

@@ -16,7 +16,7 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import directory_timeline, path_changes
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from aeorsync.storage.snapshots.path_changes import PastReader
+from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from tests.storage.maintenance.test_purging import purge
 from tests.storage.snapshots.test_moment import go_back
 from tests.support.clock import FakeClock
@@ -295,8 +295,8 @@ def test_the_first_page_reads_few_past_versions_after_a_change_to_all_files(
     for round_number in range(10):
         clock.now += pause_ms
         rewrite_all(node, 200, str(round_number))
-    read, read_past = [], PastReader.read
-    monkeypatch.setattr(PastReader, "read", lambda *it: read.append(it) or read_past(*it))
+    read, read_past = [], PathHistoryReader.read
+    monkeypatch.setattr(PathHistoryReader, "read", lambda *it: read.append(it) or read_past(*it))
     with node.view() as view:
         [newest] = timeline_page(view, parse("/d"), EVERYTHING, 20).groups
     assert clock.now - newest.start_ms < 100
