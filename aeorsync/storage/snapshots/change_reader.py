@@ -36,7 +36,7 @@ from aeorsync.core.timeline.changes import FileChange, time_of, without_extensio
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import default_arrival
-from aeorsync.storage.snapshots.path_changes import PathHistoryReader, change_of, deletion_of
+from aeorsync.storage.snapshots.path_changes import PathHistoryReader, arrival_change, deletion_of
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 
@@ -221,7 +221,7 @@ class ChangeReader:
         self.file_count += 1
         when, base = version.updated, version.base
         if not version.vector:
-            self._last.append(change_of(key, version, when, "added"))
+            self._last.append(arrival_change(key, version, when, "added"))
             return
         if base == version.content.hash:  # only its date or mode was changed
             self._by_time.append((when, key))
@@ -229,7 +229,7 @@ class ChangeReader:
         for incarnation, n in version.vector:
             self._by_dot[incarnation].append(_Predecessor(n, key))
         if base == RESTORED_BASE:
-            self._last.append(change_of(key, version, when, "restored"))
+            self._last.append(arrival_change(key, version, when, "restored"))
         else:
             self._add_without_base(key, version, when)
 
@@ -245,7 +245,7 @@ class ChangeReader:
             own = (one for one in self._past[known:] if one.when == when)
             self._samples[when] = next(own, None)
         elif sample := self._samples.get(when):
-            self._last.append(change_of(key, version, when, sample.action, sample.harm))
+            self._last.append(arrival_change(key, version, when, sample.action, sample.harm))
         else:
             self._by_time.append((when, key))
 

@@ -172,7 +172,7 @@ def fingerprint(version: Version) -> bytes:
     )
 
 
-def change_of(
+def arrival_change(
     key: bytes, version: Version, when: int, action: Action, harm: DamageKind | None = None
 ) -> FileChange:
     """Return the change by which a version arrived."""
@@ -226,21 +226,21 @@ def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> File
     """Return the change that introduced a version, or None if the content is unchanged."""
     version, when = one.version, one.arrived_ms
     if version.base == RESTORED_BASE:
-        return change_of(key, version, when, "restored")
+        return arrival_change(key, version, when, "restored")
     if previous is None:
         if _is_first(one):
-            return change_of(key, version, when, "added")
-        return change_of(key, version, when, "changed", "overwritten")
+            return arrival_change(key, version, when, "added")
+        return arrival_change(key, version, when, "changed", "overwritten")
     old = previous.version
     is_same = fingerprint(old) == fingerprint(version)
     if previous.end == "deleted" and previous.until <= when and not _is_save(previous, one):
         # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
-        return change_of(key, version, when, "restored" if is_back else "added")
+        return arrival_change(key, version, when, "restored" if is_back else "added")
     if old.content.hash == version.content.hash and not _is_gap(previous, one):
         return None
     is_older = version.mtime < old.mtime - _OLDER_NS
-    return change_of(key, version, when, "changed", "backdated" if is_older else "overwritten")
+    return arrival_change(key, version, when, "changed", "backdated" if is_older else "overwritten")
 
 
 def _is_first(one: PastVersion) -> bool:
