@@ -36,7 +36,7 @@ from aeorsync.core.timeline.changes import FileChange, time_of, without_extensio
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import default_arrival
-from aeorsync.storage.snapshots.path_changes import PathHistoryReader, arrival_change, deletion_of
+from aeorsync.storage.snapshots.path_changes import PathHistoryReader, arrival_change, deletion_change
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 
@@ -212,7 +212,7 @@ class ChangeReader:
     def _add_tombstone(self, key: bytes, version: Version) -> None:
         arrival = self._history_reader.arrival(key, version)
         since = arrival.when_ms if arrival else default_arrival(version, is_deletion=True)
-        if deletion := deletion_of(key, version, since):
+        if deletion := deletion_change(key, version, since):
             self._last.append(deletion)
         self._by_time.append((max(1, since), key))
 

@@ -183,7 +183,7 @@ def arrival_change(
     )
 
 
-def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
+def deletion_change(key: bytes, version: Version, since: int) -> FileChange | None:
     """Return the deletion that a tombstone records, or None for an editor's temporary file."""
     when = version.updated
     if when - since < SAVE_WINDOW_MS and temporary_names.is_temporary(from_key(key)):
@@ -198,7 +198,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
     """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
     previous: PastVersion | None = None
     for one, following in zip(versions, [*versions[1:], None], strict=False):
-        deletion = deletion_of(key, one.version, one.arrived_ms) if one.end == "deleted" else None
+        deletion = deletion_change(key, one.version, one.arrived_ms) if one.end == "deleted" else None
         if one.end == "deleted" and deletion is None:
             continue
         if previous is not None and _is_gap(previous, one):
