@@ -201,7 +201,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
         deletion = deletion_change(key, one.version, one.arrived_ms) if one.end == "deleted" else None
         if one.end == "deleted" and deletion is None:
             continue
-        if previous is not None and _is_gap(previous, one):
+        if previous is not None and _has_thinned_version_between(previous, one):
             yield FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
         if arrival := _arrival(key, previous, one):
             is_deleted = one.end == "deleted" and arrival.action != "restored"
@@ -215,7 +215,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
         previous = one
 
 
-def _is_gap(previous: PastVersion, one: PastVersion) -> bool:
+def _has_thinned_version_between(previous: PastVersion, one: PastVersion) -> bool:
     """Whether a version between two retained versions was removed by thinning."""
     is_current = previous.until == previous.version.updated  # both are sides of a conflict
     is_replaced = previous.end == "replaced" and not is_current
@@ -237,7 +237,7 @@ def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> File
         # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
         return arrival_change(key, version, when, "restored" if is_back else "added")
-    if old.content.hash == version.content.hash and not _is_gap(previous, one):
+    if old.content.hash == version.content.hash and not _has_thinned_version_between(previous, one):
         return None
     is_older = version.mtime < old.mtime - _OLDER_NS
     return arrival_change(key, version, when, "changed", "backdated" if is_older else "overwritten")
