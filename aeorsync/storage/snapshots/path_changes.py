@@ -203,7 +203,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
             continue
         if previous is not None and _has_thinned_version_between(previous, one):
             yield FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
-        if arrival := _arrival(key, previous, one):
+        if arrival := _classify_arrival(key, previous, one):
             is_deleted = one.end == "deleted" and arrival.action != "restored"
             yield (
                 replace(arrival, author=_author_of_deleted(one, versions))
@@ -222,7 +222,7 @@ def _has_thinned_version_between(previous: PastVersion, one: PastVersion) -> boo
     return is_replaced and one.arrived_ms - previous.until > _SAME_COMMIT_MS
 
 
-def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
+def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
     """Return the change that introduced a version, or None if the content is unchanged."""
     version, when = one.version, one.arrived_ms
     if version.base == RESTORED_BASE:
