@@ -228,7 +228,7 @@ def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion
     if version.base == RESTORED_BASE:
         return arrival_change(key, version, when, "restored")
     if previous is None:
-        if _is_first(one):
+        if _is_first_version(one):
             return arrival_change(key, version, when, "added")
         return arrival_change(key, version, when, "changed", "overwritten")
     old = previous.version
@@ -243,7 +243,7 @@ def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion
     return arrival_change(key, version, when, "changed", "backdated" if is_older else "overwritten")
 
 
-def _is_first(one: PastVersion) -> bool:
+def _is_first_version(one: PastVersion) -> bool:
     """Whether the oldest retained version of a path was also its first version."""
     if one.arrival is not None:
         return one.arrival.is_first
