@@ -210,7 +210,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
                 if is_deleted
                 else arrival
             )
-        if deletion is not None and not (following and _is_save(one, following)):
+        if deletion is not None and not (following and _is_part_of_save(one, following)):
             yield deletion
         previous = one
 
@@ -233,7 +233,7 @@ def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion
         return arrival_change(key, version, when, "changed", "overwritten")
     old = previous.version
     is_same = fingerprint(old) == fingerprint(version)
-    if previous.end == "deleted" and previous.until <= when and not _is_save(previous, one):
+    if previous.end == "deleted" and previous.until <= when and not _is_part_of_save(previous, one):
         # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
         return arrival_change(key, version, when, "restored" if is_back else "added")
@@ -250,7 +250,7 @@ def _is_first_version(one: PastVersion) -> bool:
     return not one.version.base or one.arrived_ms - one.version.created < _SAME_COMMIT_MS
 
 
-def _is_save(gone: PastVersion, following: PastVersion) -> bool:
+def _is_part_of_save(gone: PastVersion, following: PastVersion) -> bool:
     """Whether a deletion was only part of saving the next version of the same file."""
     old, new = gone.version, following.version
     return (
