@@ -290,7 +290,10 @@ class SharedStore(MovableRecords, SharedChunkStore):
             self._find_newest(self._postgres.rows)
             oldest = self.pins.oldest()
             is_old = oldest is not None and oldest <= self._unprotected_seq
-            if is_old or self._wall.monotonic() - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S:
+            if (
+                is_old
+                or self._wall.monotonic() - self._last_heartbeat_at > DEAD_AFTER_S - HEARTBEAT_S
+            ):
                 text = (
                     "this process was unresponsive for too long to complete this request; "
                     "try again"
@@ -315,7 +318,9 @@ class SharedStore(MovableRecords, SharedChunkStore):
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
-        self._grace_ends_at = self._wall.monotonic() + FAILOVER_GRACE_S if self._had_listener else 0.0
+        self._grace_ends_at = (
+            self._wall.monotonic() + FAILOVER_GRACE_S if self._had_listener else 0.0
+        )
         self._had_listener = True
         return listener
 

@@ -36,7 +36,11 @@ from aeorsync.core.timeline.changes import FileChange, time_of, without_extensio
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import default_arrival
-from aeorsync.storage.snapshots.path_changes import PathHistoryReader, arrival_change, deletion_change
+from aeorsync.storage.snapshots.path_changes import (
+    PathHistoryReader,
+    arrival_change,
+    deletion_change,
+)
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 
@@ -191,7 +195,9 @@ class ChangeReader:
             [successor] = self._entry(paths[-1].key).versions
             heappush(self._incarnations, (-successor.updated, incarnation))
 
-    def _readable_entries(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
+    def _readable_entries(
+        self, directory: TreePath, access: Access
+    ) -> Iterator[tuple[bytes, bytes]]:
         rows = self._view.all_entries(directory)
         if access.is_unrestricted:
             return rows

@@ -159,7 +159,9 @@ class ForkDraft(Draft):
         target = _overlay_path(self._fork, path)
         max_bytes = MAX_PATH - len(self._folder) - 1
         if len(to_key(path)) >= max_bytes:
-            text = f"{path[:100]}... is too long for a fork, where a path has up to {max_bytes} bytes"
+            text = (
+                f"{path[:100]}... is too long for a fork, where a path has up to {max_bytes} bytes"
+            )
             raise BadRequestError(text)
         if self._unwritten is not None:
             # Rewrite the record, so that deleting the fork on another node causes a conflict.

@@ -71,7 +71,10 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
         kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
-        moves, moved_to = _readable_moves(view, path, access), readable_move_target(view, path, access)
+        moves, moved_to = (
+            _readable_moves(view, path, access),
+            readable_move_target(view, path, access),
+        )
     return History(list(_build_history_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 

@@ -329,7 +329,9 @@ def split_restorable(
 
 def _became_directory(difference: PathDifference) -> bool:
     """Whether a path is a directory now but was not at the restore time."""
-    was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (difference.was, difference.now))
+    was, now = (
+        one is not None and one.kind == Kind.DIRECTORY for one in (difference.was, difference.now)
+    )
     return now and not was
 
 
@@ -358,10 +360,14 @@ def restore_to_time(
     paths.
     """
     draft.keys_inside(path)  # concurrent changes below the path affect the result
-    found, _ = without_private(draft.view, differences_since(draft.view, path, when_ms, access, around))
+    found, _ = without_private(
+        draft.view, differences_since(draft.view, path, when_ms, access, around)
+    )
     found, _ = split_restorable(draft.view, found, when_ms, absent)
     for difference in reversed(found):
-        if difference.now is not None and (difference.was is None or difference.was.kind != difference.now.kind):
+        if difference.now is not None and (
+            difference.was is None or difference.was.kind != difference.now.kind
+        ):
             _remove(draft, difference, access, when_ms)
     for difference in found:
         if difference.versions:
@@ -370,13 +376,18 @@ def restore_to_time(
     return found
 
 
-def _write_past_versions(draft: Draft, difference: PathDifference, access: Access, *, is_top: bool) -> None:
+def _write_past_versions(
+    draft: Draft, difference: PathDifference, access: Access, *, is_top: bool
+) -> None:
     """Write the past versions of a path, and recreate any conflict between them."""
     path, key = difference.path, to_key(difference.path)
     require_put(draft, path, access)
     refuse_restore(draft.view, path)
     entry = draft.entry(key)
-    if difference.versions[0].kind != Kind.DIRECTORY and kind_of(draft.live(path)) == Kind.DIRECTORY:
+    if (
+        difference.versions[0].kind != Kind.DIRECTORY
+        and kind_of(draft.live(path)) == Kind.DIRECTORY
+    ):
         raise ConflictError(f"{path} is a folder now; move or delete it first")
     above = next(filter(None, map(draft.live, ancestors(path))), None)
     # Within the restored tree, a file at a parent path also existed: two nodes had created both.
@@ -469,7 +480,8 @@ def candidate_source_keys(key: bytes, first: PastVersion, deletions: Deletions) 
     near = [
         one
         for one in deletions.get(first.version.content.hash, ())
-        if one.key != key and first.arrived_ms - MOVE_WINDOW_MS <= one.when_ms <= first.until + MOVE_WINDOW_MS
+        if one.key != key
+        and first.arrived_ms - MOVE_WINDOW_MS <= one.when_ms <= first.until + MOVE_WINDOW_MS
     ]
 
     def rank(one: Deletion) -> tuple[bool, int]:

@@ -75,7 +75,7 @@ class PathHistoryReader:
         return PathHistory(
             [one for one in _changes(key, files) if one.when < self._before_ms],
             len(versions) + (skipped + 1 if skipped else 0),
-            visible.winner.updated if skipped else _previous_ms(visible.winner, replaced),
+            visible.winner.updated if skipped else _predecessor_time_ms(visible.winner, replaced),
         )
 
     def arrival(self, key: bytes, version: Version) -> ArrivalTime | None:
@@ -96,7 +96,11 @@ class PathHistoryReader:
         view, prefix = self._view, REPLACED + key + b"\0"
         rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
         start = len(prefix)
-        return [(name, data) for record_key_bytes, data in rows if 0 not in (name := record_key_bytes[start:])]
+        return [
+            (name, data)
+            for record_key_bytes, data in rows
+            if 0 not in (name := record_key_bytes[start:])
+        ]
 
     def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
@@ -150,7 +154,7 @@ class PathHistoryReader:
                 yield PastVersion(version, version.updated, "replaced", arrival=arrival)
 
 
-def _previous_ms(present: Version, replaced: list[PastVersion]) -> int:
+def _predecessor_time_ms(present: Version, replaced: list[PastVersion]) -> int:
     """Return the stamp of the current version's predecessor, or its own if that is gone."""
     last = replaced[-1] if replaced else None
     if last is None or last.version.dot not in present.vector:
@@ -198,7 +202,9 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
     """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
     previous: PastVersion | None = None
     for one, following in zip(versions, [*versions[1:], None], strict=False):
-        deletion = deletion_change(key, one.version, one.arrived_ms) if one.end == "deleted" else None
+        deletion = (
+            deletion_change(key, one.version, one.arrived_ms) if one.end == "deleted" else None
+        )
         if one.end == "deleted" and deletion is None:
             continue
         if previous is not None and _has_thinned_version_between(previous, one):
@@ -222,7 +228,9 @@ def _has_thinned_version_between(previous: PastVersion, one: PastVersion) -> boo
     return is_replaced and one.arrived_ms - previous.until > _SAME_COMMIT_MS
 
 
-def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
+def _classify_arrival(
+    key: bytes, previous: PastVersion | None, one: PastVersion
+) -> FileChange | None:
     """Return the change that introduced a version, or None if the content is unchanged."""
     version, when = one.version, one.arrived_ms
     if version.base == RESTORED_BASE:
@@ -233,14 +241,22 @@ def _classify_arrival(key: bytes, previous: PastVersion | None, one: PastVersion
         return arrival_change(key, version, when, "changed", "overwritten")
     old = previous.version
     is_same = fingerprint(old) == fingerprint(version)
-    if previous.end == "deleted" and previous.until <= when and not _is_part_of_save(previous, one):
+    if (
+        previous.end == "deleted"
+        and previous.until <= when
+        and not _is_part_of_save(previous, one)
+    ):
         # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
         return arrival_change(key, version, when, "restored" if is_back else "added")
-    if old.content.hash == version.content.hash and not _has_thinned_version_between(previous, one):
+    if old.content.hash == version.content.hash and not _has_thinned_version_between(
+        previous, one
+    ):
         return None
     is_older = version.mtime < old.mtime - _OLDER_NS
-    return arrival_change(key, version, when, "changed", "backdated" if is_older else "overwritten")
+    return arrival_change(
+        key, version, when, "changed", "backdated" if is_older else "overwritten"
+    )
 
 
 def _is_first_version(one: PastVersion) -> bool:
