@@ -32,8 +32,8 @@ from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditio
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.snapshots import restore
-from aeorsync.storage.snapshots.beginning import earliest_restore_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
+from aeorsync.storage.snapshots.history_start import earliest_restore_time
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
     differences_since,
