@@ -34,7 +34,7 @@ from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
 from aeorsync.storage.snapshots.history_start import earliest_restore_time
-from aeorsync.storage.snapshots.moment import (
+from aeorsync.storage.snapshots.point_in_time import (
     PathDifference,
     differences_since,
     restore_to_time,

@@ -1,9 +1,9 @@
 """Finds the previous path of a renamed or moved file or directory in a private folder.
 
-A node detects a move by equal content (`storage.snapshots.moment`). It cannot do so in a private
-folder, because each file's authenticated header includes its path. The client therefore applies
-the same rule to the decrypted data: a file was moved if the same content was deleted elsewhere at
-about the same time.
+A node detects a move by equal content (`storage.snapshots.point_in_time`). It cannot do so in a
+private folder, because each file's authenticated header includes its path. The client therefore
+applies the same rule to the decrypted data: a file was moved if the same content was deleted
+elsewhere at about the same time.
 """
 
 import math

@@ -11,7 +11,7 @@ from typing import Final
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Kind
-from aeorsync.storage.snapshots.moment import PathDifference
+from aeorsync.storage.snapshots.point_in_time import PathDifference
 from aeorsync.storage.snapshots.timeline import timelines
 from aeorsync.storage.tree.views import View
 

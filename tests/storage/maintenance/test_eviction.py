@@ -13,7 +13,7 @@ from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moment import restore_to_time
+from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
 from tests.storage.maintenance.test_thinning import SIZE, Disk
 from tests.storage.shortcuts import alone, held, winner

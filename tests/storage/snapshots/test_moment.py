@@ -12,7 +12,7 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moment import (
+from aeorsync.storage.snapshots.point_in_time import (
     PathDifference,
     differences_since,
     restore_to_time,
