@@ -14,7 +14,7 @@ from aeorsync.storage.changes.operations import delete, rename
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from tests.storage.snapshots.test_moment import go_back
+from tests.storage.snapshots.test_point_in_time import go_back
 from tests.support.repositories import do, exchange, memory_repository, put
 
 

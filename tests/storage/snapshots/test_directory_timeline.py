@@ -18,7 +18,7 @@ from aeorsync.storage.snapshots import directory_timeline, path_changes
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from tests.storage.maintenance.test_purging import purge
-from tests.storage.snapshots.test_moment import go_back
+from tests.storage.snapshots.test_point_in_time import go_back
 from tests.support.clock import FakeClock
 from tests.support.repositories import do, files, memory_repository, pull, put
 
