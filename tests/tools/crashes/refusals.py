@@ -109,7 +109,7 @@ class RefusingStore(Store):
 
     def _recover(self, error: AeorError) -> None:
         assert self.refuser.was & _SYNCS, f"{self.refuser.was} has to do with no bytes"
-        if "by itself" in error.message:
+        if "retry automatically" in error.message:
             self.wall.now += _PAUSE_MS
             return
         assert "restart" in error.message, error
