@@ -128,9 +128,9 @@ def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
             one.content.hash in contents and one.kind == Kind.FILE and one.content.size
             for one in decode_entry(data).versions
         ):
-            place = path_in_fork(key) if is_system_key(key) else from_key(key)
-            if place is not None and not is_inside(place, path):
-                found[place] = None
+            other_path = path_in_fork(key) if is_system_key(key) else from_key(key)
+            if other_path is not None and not is_inside(other_path, path):
+                found[other_path] = None
                 if len(found) == MAX_COPIES:
                     break
     return list(found)
