@@ -156,8 +156,8 @@ def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
 
 
 def _refuse_folder(draft: Draft, path: TreePath) -> None:
-    sight = draft.live(path)
-    is_folder = sight is not None and sight.winner.kind == Kind.DIRECTORY
+    visible = draft.live(path)
+    is_folder = visible is not None and visible.winner.kind == Kind.DIRECTORY
     if is_folder or draft.has_inside(to_key(path)):
         raise ConflictError(f"{path} is a folder now; move or delete it first")
 
@@ -258,5 +258,5 @@ def _states(entry: Entry | None) -> list[PathState]:
 
 
 def _sorted(entry: Entry) -> list[Version]:
-    sight = visible_versions(entry)
-    return sorted((sight.winner, *sight.losers), key=lambda version: version.rank)
+    visible = visible_versions(entry)
+    return sorted((visible.winner, *visible.losers), key=lambda version: version.rank)
