@@ -57,12 +57,12 @@ class Lifecycle(msgspec.Struct, frozen=True):
 DEFAULT: Final = Lifecycle()
 
 
-def _read(repository: Repository, sight: VisibleVersions | None) -> Lifecycle:
+def _read(repository: Repository, visible: VisibleVersions | None) -> Lifecycle:
     """Decode the rules stored at `RECORD`; return `DEFAULT` if missing or unreadable."""
-    if sight is None or sight.winner.kind != Kind.FILE or sight.winner.content.size > _MAX_SIZE:
+    if visible is None or visible.winner.kind != Kind.FILE or visible.winner.content.size > _MAX_SIZE:
         return DEFAULT
     try:
-        return msgspec.json.decode(b"".join(repository.read(sight.winner.content)), type=Lifecycle)
+        return msgspec.json.decode(b"".join(repository.read(visible.winner.content)), type=Lifecycle)
     except (AeorError, *DECODE_ERRORS):
         return DEFAULT
 
