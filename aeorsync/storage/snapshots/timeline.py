@@ -86,10 +86,10 @@ class Timeline:
         if len(self.present) <= 1:
             return self.present
         ranked = tuple(_as_ranked(one, self.when_ms) for one in self.present)
-        sight = visible_versions(Entry(ranked))
+        visible = visible_versions(Entry(ranked))
         return [
             next(one for one in self.present if is_same_state(one.version, version))
-            for version in (sight.winner, *sight.losers)
+            for version in (visible.winner, *visible.losers)
         ]
 
 
@@ -97,10 +97,10 @@ def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes,
     """Yield the key, entry and timeline of a path and of each path below it."""
     arrivals = ArrivalReader(view)
     past: defaultdict[bytes, Timeline] = defaultdict(lambda: Timeline(when_ms))
-    for place, data in list_history_records(view, REPLACED, path):
-        key = place[len(REPLACED) :].rpartition(b"\0")[0]
+    for record_key, data in list_history_records(view, REPLACED, path):
+        key = record_key[len(REPLACED) :].rpartition(b"\0")[0]
         line = past[key]
-        if (one := parse(place, data, line.ended_ms)) is not None:
+        if (one := parse(record_key, data, line.ended_ms)) is not None:
             line.ended_ms = max(line.ended_ms, one.until)
             line.add(replace(one, arrival=arrivals.find(key, one.version.dot)))
     for key, one in list_resolved_sides(view, path, arrivals):
@@ -112,14 +112,14 @@ def timelines(view: View, path: TreePath, when_ms: int) -> Iterator[tuple[bytes,
 
 
 def _add_entry(line: Timeline, key: bytes, entry: Entry, arrivals: ArrivalReader) -> None:
-    sight = visible_versions(entry)
+    visible = visible_versions(entry)
     for version in entry.versions:
         arrival = arrivals.find(key, version.dot)
         if version.deleted:
             held = replace(version, deleted=False)
             line.add(PastVersion(held, version.updated, "deleted", line.ended_ms, arrival))
         # A version that another version superseded was saved as replaced.
-        elif any(is_same_state(version, shown) for shown in (sight.winner, *sight.losers)):
+        elif any(is_same_state(version, shown) for shown in (visible.winner, *visible.losers)):
             arrival = arrival or ArrivalTime(version.updated, not version.vector)
             line.add_current(PastVersion(version, version.updated, "replaced", arrival=arrival))
 
