@@ -7,15 +7,15 @@ T = TypeVar("T")
 
 
 def by_size(
-    items: Iterable[T], size_of: Callable[[T], int], enough: int, most: int | None = None
+    items: Iterable[T], size_of: Callable[[T], int], target_bytes: int, max_items: int | None = None
 ) -> Iterator[list[T]]:
-    """Yield items in order; a batch ends once it has ``enough`` bytes, or ``most`` items."""
+    """Yield items in order; a batch ends once it has ``target_bytes`` bytes, or ``max_items`` items."""
     batch: list[T] = []
     size = 0
     for item in items:
         batch.append(item)
         size += size_of(item)
-        if size >= enough or len(batch) == most:
+        if size >= target_bytes or len(batch) == max_items:
             yield batch
             batch, size = [], 0
     if batch:
