@@ -78,7 +78,7 @@ class Compaction:
             self.packs.seal(number)
 
     def run(
-        self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]
+        self, sealed: set[int], garbage: float, should_continue: Callable[[], bool]
     ) -> CompactionResult:
         """Rewrite all packs that have enough garbage.
 
@@ -91,7 +91,7 @@ class Compaction:
         damaged: list[bytes] = []
         for number in sorted(sealed & sizes.keys(), key=lambda one: (used.get(one, 0), one)):
             live = used.get(number, 0)
-            if not goes_on():
+            if not should_continue():
                 break
             if not _is_due(sizes[number], live, garbage):
                 continue
@@ -100,7 +100,7 @@ class Compaction:
                 bad += self._move(batch)
                 if self.room.is_short and not bad:
                     self._truncate(number)
-                if not goes_on():
+                if not should_continue():
                     break
             damaged += bad
             if not bad and self._remove_if_empty(number):
@@ -141,10 +141,10 @@ class Compaction:
         failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
-            places = self.room.lend(lambda: self.packs.append(chunks)) if good else []
+            locations = self.room.lend(lambda: self.packs.append(chunks)) if good else []
         except OSError as error:
             raise refused(error, "nothing was lost") from error
-        moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, places, strict=True)}
+        moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, locations, strict=True)}
         with self.database.write_lock:
             self.sync()
             if self.packs.failures != failures:
