@@ -179,7 +179,7 @@ def _state_at_time(key: bytes, entry: Entry, line: Timeline, trees: Iterable[Vie
     now = _live_versions(entry)
     if line.is_undated:
         return _State(key, (), now, is_known=False)
-    if shown := line.shown():
+    if shown := line.visible_at_time():
         return _State(key, tuple(one.version for one in shown), now, shown[0].arrived_ms)
     older, first = None if line.was_deleted else line.replaced, line.first_after
     # A version may have followed the last known version and no longer be retained.

@@ -81,7 +81,7 @@ class Timeline:
         earliest = 1 if last is None else max(last.arrived_ms, last.until - _SAME_CHANGE_MS)
         return self.deleted_ms >= earliest
 
-    def shown(self) -> list[PastVersion]:
+    def visible_at_time(self) -> list[PastVersion]:
         """Return the versions that readers saw, best first: several for a conflict."""
         if len(self.present) <= 1:
             return self.present
