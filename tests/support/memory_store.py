@@ -194,7 +194,7 @@ class MemoryStore:
             self._roots[commit.after.root] = commit.after.seq
             for key, is_conflict in commit.conflicts.items():
                 (self._conflicts.add if is_conflict else self._conflicts.discard)(key)
-            for name, answer in commit.answers.items():
+            for name, answer in commit.responses.items():
                 self._answers.pop(name, None)
                 self._answers[name] = answer
             while sum(ANSWER_COST + len(one) for one in self._answers.values()) > MAX_ANSWERS:

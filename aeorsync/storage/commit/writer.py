@@ -402,7 +402,7 @@ class Writer:
             ]
             commit = draft.build_commit(self._cache)
         if responses:
-            commit = msgspec.structs.replace(commit or Commit(head, head), answers=responses)
+            commit = msgspec.structs.replace(commit or Commit(head, head), responses=responses)
         if commit is None:
             self._store.flush()
             return results

@@ -299,7 +299,7 @@ def _replace_metadata(db: Db, metadata: Metadata) -> None:
         )
         conflicts = dict.fromkeys(metadata.conflicts, True)
         head = metadata.head
-        write_commit(db, Commit(head, head, conflicts=conflicts, answers=metadata.answers))
+        write_commit(db, Commit(head, head, conflicts=conflicts, responses=metadata.answers))
         # No process may continue this incarnation, which other processes started elsewhere.
         insert_head(
             db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16)
@@ -392,10 +392,10 @@ def write_commit(db: Db, commit: Commit) -> None:
         keys = [key for key, now in commit.conflicts.items() if now is is_conflict]
         if keys:
             db.execute(_MARK if is_conflict else _UNMARK, (keys,))
-    if commit.answers:
-        values = list(commit.answers.values())
+    if commit.responses:
+        values = list(commit.responses.values())
         ends = list(accumulate(ANSWER_COST + len(value) for value in values))
-        db.execute(_ANSWERS, (ends, list(commit.answers), values))
+        db.execute(_ANSWERS, (ends, list(commit.responses), values))
         db.execute(
             "DELETE FROM answers WHERE number <= (SELECT max(number) FROM answers) - %s",
             (MAX_ANSWERS,),

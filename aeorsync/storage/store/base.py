@@ -55,7 +55,7 @@ UNREAD = Notes("unread chunks", RAW)
 SHORT_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""
 MAX_ANSWERS = 64 << 20
-"""Maximum bytes of stored responses (`Commit.answers`). The oldest are removed first."""
+"""Maximum bytes of stored responses (`Commit.responses`). The oldest are removed first."""
 BACKUP_DAYS = 7
 """How long a shared store keeps removed chunks in its bucket, for backups of its database."""
 ANSWER_COST = 128
@@ -130,7 +130,7 @@ class Commit(msgspec.Struct, frozen=True):
     conflicts: dict[bytes, bool] = msgspec.field(default_factory=dict)
     # Responses to the requests that this commit executes, by name. They are stored for clients
     # that retry. See `Store.answers`.
-    answers: dict[bytes, bytes] = msgspec.field(default_factory=dict)
+    responses: dict[bytes, bytes] = msgspec.field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -348,7 +348,7 @@ class EmbeddedStore(Records):
                 insert_nodes(db, commit.nodes, commit.after.seq)
                 insert_changes(db, commit.changes)
                 mark_conflicts(db, commit.conflicts)
-                write_answers(db, commit.answers)
+                write_answers(db, commit.responses)
                 write_head(db, commit.after)
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
