@@ -266,7 +266,7 @@ def test_take_over_replaces_the_store_metadata(store: Movable) -> None:
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)
     assert (store.seq_of_root(head.root), store.seq_of_root(HEAD.root)) == (50, None)
     assert store.notes("links") == {"1": b"2"}
-    assert store.answers([b"a" * 16, b"x" * 16]) == {b"a" * 16: b"second"}
+    assert store.stored_responses([b"a" * 16, b"x" * 16]) == {b"a" * 16: b"second"}
     store.begin_run()
     assert store.epochs[:2] == taken.epochs
     assert commit_once(store).seq == 51

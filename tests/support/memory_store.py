@@ -220,7 +220,7 @@ class MemoryStore:
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
         return sorted(key for key in self._conflicts if key > after)[:limit]
 
-    def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
+    def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         return {name: self._answers[name] for name in names if name in self._answers}
 
     def note(self, space: str, name: str) -> bytes | None:

@@ -183,7 +183,7 @@ class IdempotentRequest:
 
 def find_stored_response(node: Node, key: ResponseKey) -> RecordedResponse | None:
     """Return the response that this node stored under a key, or None. Blocking."""
-    record = node.repository.store.answers([key.name]).get(key.name)
+    record = node.repository.store.stored_responses([key.name]).get(key.name)
     return None if record is None else key.decrypt(record, node.wall.now_ms())
 
 

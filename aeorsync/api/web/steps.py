@@ -65,7 +65,7 @@ class IdempotentSteps(Generic[T]):
         node = self._call.node
         keys = self._keys = {label: key for label in labels if (key := key_of(label))}
         names = [key.name for key in keys.values()]
-        records = node.repository.store.answers(names) if names else {}
+        records = node.repository.store.stored_responses(names) if names else {}
         for label, key in keys.items():
             if key.name in records and (old := key.decrypt(records[key.name], node.wall.now_ms())):
                 self.results[label] = msgspec.msgpack.decode(old.body, type=self._kind)

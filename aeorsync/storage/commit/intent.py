@@ -46,7 +46,7 @@ class StoredResponse(NamedTuple):
     If the node is killed before it responds, the client retries and receives the stored response.
     """
 
-    name: bytes  # the lookup key (`Store.answers`)
+    name: bytes  # the lookup key (`Store.stored_responses`)
     # Builds the response from the operation's result. Called by the writer thread.
     build_record: Callable[[Any], bytes]
     # Returns whether a response stored under this name is still valid.

@@ -426,7 +426,7 @@ class Writer:
         names = [
             one.by.stored_response.name for one in group if one.by.stored_response is not None
         ]
-        return self._store.answers(names) if names and self._store.is_shared else {}
+        return self._store.stored_responses(names) if names and self._store.is_shared else {}
 
     def _run_operation(
         self,

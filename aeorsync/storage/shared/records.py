@@ -160,7 +160,7 @@ class SharedRecords:
         query = "SELECT key FROM conflicts WHERE key > %s ORDER BY key LIMIT %s"
         return [row[0] for row in self._postgres.rows(query, (after, limit))]
 
-    def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
+    def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """See the contract."""
         condition, values = match_ids(list(names))
         query = f"SELECT name, value FROM answers WHERE name{condition}"  # noqa: S608

@@ -129,7 +129,7 @@ class Commit(msgspec.Struct, frozen=True):
     # Keys that entered (True) or left (False) conflict.
     conflicts: dict[bytes, bool] = msgspec.field(default_factory=dict)
     # Responses to the requests that this commit executes, by name. They are stored for clients
-    # that retry. See `Store.answers`.
+    # that retry. See `Store.stored_responses`.
     responses: dict[bytes, bytes] = msgspec.field(default_factory=dict)
 
 
@@ -393,7 +393,7 @@ class Store(Protocol):
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
         """Return keys in conflict, ascending, greater than ``after``."""
 
-    def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
+    def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the responses that commits stored under these names.
 
         A response is evicted once more than `MAX_ANSWERS` bytes of newer responses have been

@@ -109,7 +109,7 @@ class Records:
         query = "SELECT key FROM conflicts WHERE key > ? ORDER BY key LIMIT ?"
         return [key for (key,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))]
 
-    def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
+    def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         query = "SELECT name, value FROM answers WHERE name = ?"
         return dict(row for name in names for row in self._database.rows(query, (name,)))
 
