@@ -37,7 +37,7 @@ class MemoryStore:
     """See `storage.store.base.Store`. Nothing survives the process."""
 
     is_shared = False
-    held_back = None
+    copy_warning = None
     epochs: list[tuple[int, int]]
 
     def __init__(self, head: Head, wall: WallClock | None = None) -> None:

@@ -98,7 +98,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             srv=None if node.srv_peers is None else node.srv_peers.state,
             search=None if node.search is None else await blocking.run(node.search.state),
             exposed_keys=node.files.exposed_keys.found,
-            held_back=node.repository.store.held_back,
+            held_back=node.repository.store.copy_warning,
             lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
             full_disk=disk_warning(await blocking.run(disk_used_fraction, node.folder)),
             old_versions=await blocking.run(

@@ -199,7 +199,7 @@ class SharedChunkStore(SharedRecords):
         )
 
     @property
-    def held_back(self) -> str | None:
+    def copy_warning(self) -> str | None:
         """See the contract."""
         return self._claim.copy_warning
 

@@ -184,7 +184,7 @@ class Store(Protocol):
     is_shared: bool  # whether other processes may write to it as well
 
     @property
-    def held_back(self) -> str | None:
+    def copy_warning(self) -> str | None:
         """A warning about another copy of this store that uses the same location, or None.
 
         The warning says what to do. Until that is done, `removal_blocker` blocks all removals.

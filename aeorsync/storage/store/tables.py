@@ -73,7 +73,7 @@ class Records:
     """
 
     is_shared = False
-    held_back = None
+    copy_warning = None
     epochs: list[tuple[int, int]]
     disk_space: DiskSpace
     _database: Database

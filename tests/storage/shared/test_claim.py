@@ -225,22 +225,22 @@ def test_database_location_matches_by_address_or_server_start_time(
 def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
     place: Place, real: SharedStore
 ) -> None:
-    assert real.held_back is None
+    assert real.copy_warning is None
     other = place.start(twin(place))
     for store in (real, other):
         mark_again(store)
-        assert "another copy" in store.held_back  # without another request to the bucket
+        assert "another copy" in store.copy_warning  # without another request to the bucket
     for store in (real, other):
         assert "another copy" in store.removal_blocker()
         throw_away(store)
     assert place.objects()
     other.close()
     mark_again(real)
-    assert "another copy" in real.held_back
-    remove_marks(place, real.held_back)
+    assert "another copy" in real.copy_warning
+    remove_marks(place, real.copy_warning)
     assert real.removal_blocker() is None
     mark_again(real)
-    assert real.held_back is None
+    assert real.copy_warning is None
 
 
 @pytest.mark.usefixtures("real")
