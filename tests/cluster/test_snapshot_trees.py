@@ -49,7 +49,7 @@ def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
     """Return the root of an older snapshot whose record is local but whose tree is not."""
     put_each(theirs, THEN)
     put_large(theirs, "/large", noise(300_000))
-    theirs.store.keep_until(1 << 40)
+    theirs.store.retain_nodes_up_to(1 << 40)
     snapshot = theirs.head.root
     put_each(theirs, dict.fromkeys(list(THEN)[::3], b"new"))
     remove(theirs, "/large")

@@ -244,12 +244,12 @@ def test_tree_nodes_born_up_to_the_kept_seq_are_retained_even_if_recreated(
 
     one, two, three, four, _ = NODES
     replace_in_turn(NONE, one)
-    store.keep_until(store.head().seq)
+    store.retain_nodes_up_to(store.head().seq)
     replace_in_turn(one, two, three)
     assert store.missing_nodes([one, two, three]) == {two}
     replace_in_turn(three, one, three)
     assert store.missing_nodes([one, three]) == set()
-    store.keep_until(None)
+    store.retain_nodes_up_to(None)
     replace_in_turn(three, four)
     assert store.missing_nodes([three, four]) == {three}
 

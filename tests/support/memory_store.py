@@ -128,7 +128,7 @@ class MemoryStore:
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
         return {name for name in names if name not in self._nodes}
 
-    def keep_until(self, seq: int | None) -> None:
+    def retain_nodes_up_to(self, seq: int | None) -> None:
         self._kept = -1 if seq is None else seq
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:

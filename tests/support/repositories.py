@@ -135,7 +135,7 @@ def do(tree: Revision, operation: Callable[..., T], *values: object, **named: ob
 def take_snapshot(repository: Repository, name: str) -> bytes:
     """As the endpoint does: keep the nodes of the current tree, and note its root."""
     head = repository.head
-    repository.store.keep_until(head.seq)
+    repository.store.retain_nodes_up_to(head.seq)
     root, graves = head.root.hex(), head.graves.hex()
     record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
     content = repository.store_bytes(msgspec.json.encode(record))

@@ -1,7 +1,7 @@
 """Retains the tree nodes that snapshots and forks need.
 
 A commit removes the tree nodes that it replaces, except those created at or before a limit
-(`Store.keep_until`). This module sets the limit:
+(`Store.retain_nodes_up_to`). This module sets the limit:
 
     situation                                                 retained nodes
     ---------                                                 --------------
@@ -59,7 +59,7 @@ class TreeRetention:
 
     def retain_all_nodes(self) -> None:
         """Keep every tree node until `update` has set the limit again."""
-        self._store.keep_until(RETAIN_ALL_SEQ)
+        self._store.retain_nodes_up_to(RETAIN_ALL_SEQ)
 
     def on_changes(self, rows: list[Change]) -> None:
         """Retain all nodes and schedule `update` if a commit changed the referenced trees."""
@@ -98,9 +98,9 @@ class TreeRetention:
             _HAS_ALL_NODES.at(name).remove(self._store)
         are_whole = [self._check_trees_complete(pair, recorded) for pair in trees]
         if not trees:
-            self._store.keep_until(None)
+            self._store.retain_nodes_up_to(None)
         elif all(are_whole):
-            self._store.keep_until(view.head.seq)
+            self._store.retain_nodes_up_to(view.head.seq)
         else:
             self.retain_all_nodes()
 

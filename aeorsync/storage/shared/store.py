@@ -399,7 +399,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             raise translate_database_error(error) from error
         return True
 
-    def keep_until(self, seq: int | None) -> None:
+    def retain_nodes_up_to(self, seq: int | None) -> None:
         """See the contract."""
         kept = -1 if seq is None else seq
         self._postgres.write(lambda db: db.execute("UPDATE kept SET seq = %s", (kept,)))

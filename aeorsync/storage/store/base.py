@@ -301,7 +301,7 @@ class Store(Protocol):
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
         """Return those tree nodes that the store does not hold."""
 
-    def keep_until(self, seq: int | None) -> None:
+    def retain_nodes_up_to(self, seq: int | None) -> None:
         """Make `commit` retain dropped nodes created at or before ``seq``. Durable on return.
 
         With None, as in a new store, no nodes are retained. Nodes retained earlier may remain

@@ -256,7 +256,7 @@ class EmbeddedStore(Records):
         return set(names) - {row[0] for row in self._rows("name", names, "nodes", types=(bytes,))}
 
     @may_use_reserve
-    def keep_until(self, seq: int | None) -> None:
+    def retain_nodes_up_to(self, seq: int | None) -> None:
         kept = -1 if seq is None else seq
         self._kept = max(self._kept, kept)  # retain more even if writing the record fails
         with self._database.transaction() as db:

@@ -141,7 +141,7 @@ def test_a_disk_that_is_full_when_a_record_comes_stops_no_later_write(
 ) -> None:
     put(other, "/a", b"1")
     snapshot(other, "s")
-    with patch.object(node.store, "keep_until", side_effect=FULL):
+    with patch.object(node.store, "retain_nodes_up_to", side_effect=FULL):
         assert pull(node, other).changed
         put(node, "/b", b"2")
     assert get(node, "/a") == b"1"
