@@ -92,7 +92,7 @@ def test_chunks_are_listed_in_pages_by_id_and_by_location(
 ) -> None:
     began, many = clock.now, [chunk(b"%d" % number * 100) for number in range(10)]
     keep(store, *many)
-    rows, places = store.chunk_rows(b"", 99), store.places(BEFORE_ALL, 99)
+    rows, places = store.chunk_rows(b"", 99), store.chunk_positions(BEFORE_ALL, 99)
     assert [(row.id, row.stored, row.size) for row in rows] == [
         (name, 100, 100) for name in sorted(ids(many))
     ]
@@ -100,7 +100,7 @@ def test_chunks_are_listed_in_pages_by_id_and_by_location(
     assert store.chunk_rows(rows[1].id, 2) == rows[2:4]
     assert places == sorted(places)
     assert {(name, stored) for _, _, name, stored in places} == {(one.id, 100) for one in many}
-    assert (store.places(places[4], 3), store.others()) == (places[5:8], [])
+    assert (store.chunk_positions(places[4], 3), store.others()) == (places[5:8], [])
 
 
 def test_sweep_removes_chunks_and_compaction_keeps_the_rest(

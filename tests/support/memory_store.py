@@ -239,7 +239,7 @@ class MemoryStore:
     def others(self) -> list[str]:
         return []
 
-    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
+    def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         return [(0, 0, row.id, row.stored) for row in self.chunk_rows(after[2], limit)]
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:

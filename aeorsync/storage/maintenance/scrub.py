@@ -52,7 +52,7 @@ def scrub(
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
     # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
-    while locations := repository.store.places(after, _LOCATIONS_PER_PAGE):
+    while locations := repository.store.chunk_positions(after, _LOCATIONS_PER_PAGE):
         after = locations[-1]
         for _, _, name, stored in locations:
             check()

@@ -147,7 +147,7 @@ class _VerificationRun:
     def check_chunks(self) -> None:
         """Check every chunk against its id."""
         total, after = self._store.sizes().chunks, BEFORE_ALL
-        while locations := self._store.places(after, _LOCATIONS_PER_PAGE):
+        while locations := self._store.chunk_positions(after, _LOCATIONS_PER_PAGE):
             after = locations[-1]
             for start in range(0, len(locations), _PEEK):
                 some = locations[start : start + _PEEK]

@@ -238,7 +238,7 @@ class MovableRecords:
         """Forget the cached head, so that the database's newest head is adopted."""
         raise NotImplementedError
 
-    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
+    def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """See the contract."""
         if after == BEFORE_ALL:
             self._packs.clear_cache()  # a full scan must see the current contents

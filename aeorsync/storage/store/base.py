@@ -314,7 +314,7 @@ class Store(Protocol):
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
         """Return the index rows of durable chunks, by ascending id, greater than ``after``."""
 
-    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
+    def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """Return durable chunks in storage order, after ``after``. A page may scan all rows."""
 
     def removal_blocker(self) -> str | None:

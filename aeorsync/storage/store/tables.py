@@ -152,7 +152,7 @@ class Records:
     def others(self) -> list[str]:
         return []
 
-    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
+    def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         return self._database.fetch_typed_rows(
             (int, int, bytes, int),
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (?, ?, ?)"

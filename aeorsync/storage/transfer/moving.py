@@ -153,7 +153,7 @@ class Move:
         damaged = done = 0
         total = self._source.sizes().chunks
         after = BEFORE_ALL
-        while locations := self._source.places(after, _PAGE):
+        while locations := self._source.chunk_positions(after, _PAGE):
             after = locations[-1]
             in_flight: deque[Future[int]] = deque()
             try:

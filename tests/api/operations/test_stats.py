@@ -61,14 +61,14 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
 async def test_repair_stops_early_when_its_request_is_cancelled(call: Browser) -> None:
     await call.client.put("/files/a", content=b"1")
     store, pages = call.repository.store, []
-    page = store.places(BEFORE_ALL, 1)
+    page = store.chunk_positions(BEFORE_ALL, 1)
 
     def slowly(*_: object) -> object:
         time.sleep(0.01)
         pages.append(page)
         return page if len(pages) < 300 else []
 
-    with patch.object(store, "places", slowly):
+    with patch.object(store, "chunk_positions", slowly):
         request = asyncio.create_task(call.client.post("/system/repair"))
         await until(lambda: pages)
         request.cancel()
