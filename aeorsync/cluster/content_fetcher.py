@@ -97,7 +97,7 @@ class ContentFetcher:
 
     async def _restore_damaged_chunks(self, lost: Collection[bytes]) -> set[bytes]:
         """Fetch chunks in the background, with no timeout; return those that no peer has."""
-        await blocking.run(self._repository.store.retry, lost)
+        await blocking.run(self._repository.store.retry_quarantined, lost)
         left = await blocking.run(self._repository.missing_chunks, lost)
 
         async def take(chunks: list[StoredChunk]) -> None:
@@ -230,7 +230,7 @@ class ContentFetcher:
         try:
             if kept:
                 store = self._repository.store
-                self._finish_pending_chunks(await blocking.run(store.retry, kept), waiting)
+                self._finish_pending_chunks(await blocking.run(store.retry_quarantined, kept), waiting)
             remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last_sender))
             progress_at = now()
             while waiting:

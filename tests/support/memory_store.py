@@ -169,7 +169,7 @@ class MemoryStore:
         del garbage, should_continue, dry_run, backup_days
         return CompactionResult()
 
-    def retry(self, ids: Collection[bytes]) -> set[bytes]:
+    def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
         del ids
         return set()
 

@@ -305,7 +305,7 @@ class SharedChunkStore(SharedRecords):
         packing = PackCompactor(self._postgres, self._packs, self._claim.look, unread, backup_days)
         return packing.estimate(garbage) if dry_run else packing.run(garbage, should_continue)
 
-    def retry(self, ids: Collection[bytes]) -> set[bytes]:
+    def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
         notes = _UNREAD.all(self)
         noted = self.missing({name for name in ids if name.hex() in notes})

@@ -349,7 +349,7 @@ class Store(Protocol):
         a data folder, which holds both database and chunks.
         """
 
-    def retry(self, ids: Collection[bytes]) -> set[bytes]:
+    def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
         """Reread quarantined chunks at their old locations, and restore the intact ones.
 
         A disk, cable or mount may have failed only temporarily.

@@ -223,7 +223,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     """
     ends: dict[int, int] = dict(rows(_ENDS))
     for (value,) in rows(_UNREAD, (UNREAD.space,)):
-        # The unreadable chunk may be readable later (`Store.retry`), so its pack is not cut.
+        # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.

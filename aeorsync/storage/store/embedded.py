@@ -311,7 +311,7 @@ class EmbeddedStore(Records):
         return done
 
     @may_use_reserve
-    def retry(self, ids: Collection[bytes]) -> set[bytes]:
+    def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
         notes = UNREAD.all(self)
         places = {
             name: _location(notes[name.hex()])

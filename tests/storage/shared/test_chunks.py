@@ -84,7 +84,7 @@ def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: Share
     compact(store, backup_days=0)
     place.db.execute("UPDATE packs SET dead = now() - interval '8 days'")
     compact(store)
-    assert store.retry(ids(FIRST)) == set(ids(FIRST))
+    assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
     assert has_all(store, *FIRST)
 
 
@@ -95,7 +95,7 @@ def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
     keep(store, *SECOND)
     drop(place, store, SECOND[3:])
     store.compact(0.2, lambda: hide(place, store, name), backup_days=0)
-    assert store.retry(ids(FIRST)) == set(ids(FIRST))
+    assert store.retry_quarantined(ids(FIRST)) == set(ids(FIRST))
     assert has_all(store, *FIRST)
 
 

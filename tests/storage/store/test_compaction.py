@@ -113,7 +113,7 @@ def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> 
     assert store.missing(ids(KEPT)) == {first}
     assert LOST.all(store).keys() == {first.hex()}, "peers are asked for it"
     flip(pack, IN_THE_FIRST)
-    assert store.retry([first]) == {first}, "the disk may have failed for a moment"
+    assert store.retry_quarantined([first]) == {first}, "the disk may have failed for a moment"
 
 
 def test_a_chunk_that_a_reader_cannot_read_during_a_compaction_keeps_its_pack(
@@ -126,7 +126,7 @@ def test_a_chunk_that_a_reader_cannot_read_during_a_compaction_keeps_its_pack(
 
     drop(store)
     store.compact(0.2, read_badly)
-    assert store.retry([KEPT[0].id]) == {KEPT[0].id}
+    assert store.retry_quarantined([KEPT[0].id]) == {KEPT[0].id}
 
 
 def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_once_more(
