@@ -57,7 +57,7 @@ def test_chunks_are_readable_as_soon_as_they_are_put_and_unknown_ones_left_out(
     memory[:] = b"c"  # nothing refers to the caller's memory
     assert store.chunks([B.id, NONE, A.id, B.id]) == [B, A, B]
     assert store.peek([B.id, NONE, A.id]) == [B, A]
-    assert (store.missing([A.id, NONE]), store.recover([NONE])) == ({NONE}, set())
+    assert (store.missing([A.id, NONE]), store.recover_from_packs([NONE])) == ({NONE}, set())
 
 
 def test_chunks_stay_readable_after_flush_and_commit_however_many(store: Store) -> None:

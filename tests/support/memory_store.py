@@ -173,7 +173,7 @@ class MemoryStore:
         del ids
         return set()
 
-    def recover(self, ids: Collection[bytes]) -> set[bytes]:
+    def recover_from_packs(self, ids: Collection[bytes]) -> set[bytes]:
         return {name for name in ids if name in self._chunks}
 
     def trim_feed(self, upto: int) -> None:

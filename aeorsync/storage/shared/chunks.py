@@ -312,7 +312,7 @@ class SharedChunkStore(SharedRecords):
         locations = {name: notes[name.hex()] for name in noted}
         return self._reindex_intact(locations)
 
-    def recover(self, ids: Collection[bytes]) -> set[bytes]:
+    def recover_from_packs(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
         wanted = set(ids)
         locations: dict[bytes, Location] = {}

@@ -357,7 +357,7 @@ class Store(Protocol):
         Returns the members of ``ids`` that were verified and restored. Durable on return.
         """
 
-    def recover(self, ids: Collection[bytes]) -> set[bytes]:
+    def recover_from_packs(self, ids: Collection[bytes]) -> set[bytes]:
         """Search all packs for chunks that the index has lost, and reindex them.
 
         Returns the members of ``ids`` that were found and verified. Durable on return.

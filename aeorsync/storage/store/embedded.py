@@ -322,7 +322,7 @@ class EmbeddedStore(Records):
         )
 
     @may_use_reserve
-    def recover(self, ids: Collection[bytes]) -> set[bytes]:
+    def recover_from_packs(self, ids: Collection[bytes]) -> set[bytes]:
         return self._index_locations(find_records(self._packs, set(ids)))
 
     def _index_locations(self, found: dict[bytes, Location]) -> set[bytes]:

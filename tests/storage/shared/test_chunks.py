@@ -104,7 +104,7 @@ def test_index_is_recovered_from_packs_and_those_packs_are_kept(
 ) -> None:
     place.db.execute("DELETE FROM chunks")
     place.db.execute("UPDATE packs SET dead = now() - interval '6 days'")
-    assert store.missing(ids(FIRST)) == store.recover(ids(FIRST)) == set(ids(FIRST))
+    assert store.missing(ids(FIRST)) == store.recover_from_packs(ids(FIRST)) == set(ids(FIRST))
     place.db.execute("UPDATE packs SET dead = dead - interval '2 days'")
     compact(store)
     assert has_all(store, *FIRST)

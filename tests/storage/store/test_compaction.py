@@ -236,5 +236,5 @@ def test_lost_rows_are_found_in_the_packs_and_wrong_bytes_are_not(
 ) -> None:
     lose(store, lost := ids(CHUNKS[:3]))
     flip(*pack_files(tmp_path), IN_THE_FIRST)
-    assert store.recover([*lost, chunk_id(b"never was")]) == set(lost[1:])
+    assert store.recover_from_packs([*lost, chunk_id(b"never was")]) == set(lost[1:])
     assert store.missing(lost) == {lost[0]}
