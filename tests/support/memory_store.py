@@ -271,7 +271,7 @@ class MemoryStore:
             conflicts=len(self._conflicts),
         )
 
-    def problems(self, *, repair: bool) -> list[tuple[str, str]]:
+    def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
         del repair
         return []
 

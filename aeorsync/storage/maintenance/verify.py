@@ -350,7 +350,7 @@ class _VerificationRun:
 
     def check_records(self, *, repair: bool) -> None:
         """Check the rows of the database, and the feed against the head."""
-        for kind, text in self._store.problems(repair=repair):
+        for kind, text in self._store.check_metadata(repair=repair):
             self.found.add(kind, None, text)
         last: int | None = None
         while rows := self._store.changes(0 if last is None else last, _PAGE):

@@ -201,7 +201,7 @@ class SharedRecords:
         )
         return StoreSizes(*map(int, row))
 
-    def problems(self, *, repair: bool) -> list[tuple[str, str]]:
+    def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
         """See the contract; the server's own checksums cover the rows."""
         del repair
         (row,) = self._postgres.rows("SELECT count(*), min(seq), max(seq) FROM feed")

@@ -412,7 +412,7 @@ class Store(Protocol):
     def sizes(self) -> StoreSizes:
         """Measure the store by scanning its rows. Too slow to call every second."""
 
-    def problems(self, *, repair: bool) -> list[tuple[str, str]]:
+    def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
         """Check the store's metadata, and return a kind and a description for each problem.
 
         With ``repair``, repairable problems are fixed and only the others are returned. Raises

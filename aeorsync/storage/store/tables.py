@@ -10,11 +10,11 @@ detect damage from a failing disk:
     rows     checked         if damaged                        repair
     ----     -------         ----------                        ------
     notes    on every read   reading raises an error           none: restore from a peer
-    feed     by `problems`   peers miss a change until they    remove the feed up to this row;
+    feed     by `check_metadata`   peers miss a change until they    remove the feed up to this row;
                              compare trees                     peers list everything once
-    roots    by `problems`   peers may miss changes until      remove the row
+    roots    by `check_metadata`   peers may miss changes until      remove the row
                              they compare trees
-    nodes    by `problems`   the creation seq is wrong, so     set the creation seq to `OLDEST`
+    nodes    by `check_metadata`   the creation seq is wrong, so     set the creation seq to `OLDEST`
                              the node may be removed too early
 
 CRC-32 detects disk damage but does not protect against tampering. A chunk's touch time has no
@@ -202,7 +202,7 @@ class Records:
         ((conflicts,),) = rows("SELECT count(*) FROM conflicts")
         return StoreSizes(chunks, stored, pages * page_size, conflicts)
 
-    def problems(self, *, repair: bool) -> list[tuple[str, str]]:
+    def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
         """Check everything except the index of chunks and the bytes of tree nodes.
 
         Nothing else may use the database. For the kinds see `storage.maintenance.verify.Finding`.
