@@ -135,6 +135,6 @@ class PlainRepository:
         """Return all local records of one space, by name."""
         return self._store.notes(space)
 
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         """Write (or, with None, remove) a local record; durable on return."""
-        self._store.set_note(space, name, value)
+        self._store.set_record(space, name, value)

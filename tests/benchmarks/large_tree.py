@@ -62,7 +62,7 @@ def copy(source: Path, target: Path) -> None:
     store.commit(
         Commit(head, msgspec.structs.replace(head, node=2, incarnation=new_incarnation(), n=0))
     )
-    store.set_note("database", "id", None)
+    store.set_record("database", "id", None)
     store.close()
 
 

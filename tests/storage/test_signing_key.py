@@ -59,7 +59,7 @@ def test_imported_files_have_no_key_yet(node, tmp_path):
 
 def test_legacy_data_adopts_its_key_and_never_gets_a_new_one(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
-    node.set_note("cron", "gc", b"")  # all that the first release left of an identity file
+    node.set_record("cron", "gc", b"")  # all that the first release left of an identity file
     with pytest.raises(StartupError, match="is missing; nothing was changed"):
         load_or_create_key(folder, node)
     assert not folder.has_key

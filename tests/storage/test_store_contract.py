@@ -195,11 +195,11 @@ def test_conflicts_are_listed_in_order_and_in_pages(store: Store) -> None:
 
 
 def test_notes_are_kept_by_space_and_name(store: Store) -> None:
-    store.set_note("links", "a", b"1")
-    store.set_note("links", "b", b"2")
-    store.set_note("cursors", "a", b"3")
-    store.set_note("links", "b", None)
-    store.set_note("links", "nobody", None)
+    store.set_record("links", "a", b"1")
+    store.set_record("links", "b", b"2")
+    store.set_record("cursors", "a", b"3")
+    store.set_record("links", "b", None)
+    store.set_record("links", "nobody", None)
     assert (store.note("links", "a"), store.note("links", "b")) == (b"1", None)
     assert (store.notes("links"), store.notes("none")) == ({"a": b"1"}, {})
 
@@ -256,7 +256,7 @@ def test_tree_nodes_born_up_to_the_kept_seq_are_retained_even_if_recreated(
 
 def test_take_over_replaces_the_store_metadata(store: Movable) -> None:
     commit_once(store)
-    store.set_note("links", "old", b"1")
+    store.set_record("links", "old", b"1")
     head = Head(b"r" * 32, b"g" * 32, 50, 77, 5, 6, 9)
     notes = {("links", "1"): b"2", ("care", "1"): b"3"}
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}

@@ -229,7 +229,7 @@ class MemoryStore:
     def notes(self, space: str) -> dict[str, bytes]:
         return dict(self._notes.get(space, {}))
 
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         with self._lock:
             if value is None:
                 self._notes.get(space, {}).pop(name, None)
@@ -260,7 +260,7 @@ class MemoryStore:
             self._conflicts, self._answers = set(metadata.conflicts), dict(metadata.answers)
             self._notes = {}
         for name, value in metadata.notes.items():
-            self.set_note(*name, value)
+            self.set_record(*name, value)
         EPOCHS.write(self, metadata.epochs)
 
     def sizes(self) -> StoreSizes:

@@ -176,8 +176,8 @@ class DeadProperties:
         old = self._index.get(name)
         # The payer comes first and goes last, so that a crash cannot charge a record to root.
         if payer != (old.quota_account if old else _ROOT_PAYER):
-            self._store.set_note(_PAYERS.space, name, payer or None)
-        self._store.set_note(_RECORDS.space, name, data)
+            self._store.set_record(_PAYERS.space, name, payer or None)
+        self._store.set_record(_RECORDS.space, name, data)
         self._index.put(IndexEntry(name, path, payer, _cost(path, data), created))
 
     def _remove(self, record: Record) -> None:

@@ -177,7 +177,7 @@ class SharedRecords:
         query = "SELECT name, value FROM notes WHERE space = %s ORDER BY name"
         return dict(self._postgres.rows(query, (space,)))
 
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         """See the contract."""
         if value is None:
             gone = "DELETE FROM notes WHERE space = %s AND name = %s"

@@ -406,7 +406,7 @@ class Store(Protocol):
     def notes(self, space: str) -> dict[str, bytes]:
         """Return all local records of one space, by name."""
 
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         """Write (or, with None, remove) a local record; durable on return."""
 
     def sizes(self) -> StoreSizes:

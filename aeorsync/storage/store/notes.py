@@ -28,7 +28,7 @@ class NoteStore(Protocol):
     def notes(self, space: str) -> dict[str, bytes]:
         """See `Store`."""
 
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         """See `Store`."""
 
 
@@ -83,11 +83,11 @@ class Note(Generic[T]):
 
     def write(self, store: NoteStore, value: T) -> None:
         """Write the record. Durable on return."""
-        store.set_note(*self.row(value))
+        store.set_record(*self.row(value))
 
     def remove(self, store: NoteStore) -> None:
         """Remove the record if it exists. Durable on return."""
-        store.set_note(self.space, self.name, None)
+        store.set_record(self.space, self.name, None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,7 +126,7 @@ class Records:
         return {name: check_note(space, name, value, kept) for name, value, kept in rows}
 
     @may_use_reserve
-    def set_note(self, space: str, name: str, value: bytes | None) -> None:
+    def set_record(self, space: str, name: str, value: bytes | None) -> None:
         with self._database.transaction() as db:
             if value is None:
                 db.execute("DELETE FROM notes WHERE space = ? AND name = ?", (space, name))

@@ -231,10 +231,10 @@ def test_properties_and_locks_in_the_released_format_are_read(
             sight = view.sight(TreePath("/d/a"))
         assert sight is not None
         record = json.dumps({COLOR: '<ns0:color xmlns:ns0="urn:x">red</ns0:color>'}).encode()
-        call.repository.set_note("webdav properties", f"{sight.winner.created:x}/d/a", record)
+        call.repository.set_record("webdav properties", f"{sight.winner.created:x}/d/a", record)
         lock = {"token": "urn:x", "path": "/d/a", "holder": bytes(16), "owner": ""}
         lock |= {"is_shared": False, "is_deep": False, "timeout_s": 60, "until_ms": 1 << 50}
-        call.repository.set_note("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
+        call.repository.set_record("webdav locks", "urn:x", msgspec.msgpack.encode(lock))
     with browsing(loop, tmp_path) as call:
         assert rows(call("PROPFIND", "/dav/d/a", content=ASK))["/dav/d/a"][COLOR].text == "red"
         assert call.status("PUT", "/dav/d/a", content=b"2") == 423

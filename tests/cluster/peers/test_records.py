@@ -123,7 +123,7 @@ def test_old_record_keeps_only_non_default_values_as_overrides(
     plain = {"id": 1, "address": "http://a", "compression": "zstd", "bandwidth_limit": 0}
     changed = {**plain, "id": 2, "compression": "gzip", "bandwidth_limit": 500}
     for record in (plain, changed):
-        ours.set_note("links", str(record["id"]), msgspec.msgpack.encode(record))
+        ours.set_record("links", str(record["id"]), msgspec.msgpack.encode(record))
     first, second = book.load_all()
     assert (first.compression, first.bandwidth_limit) == (None, None)
     assert (second.compression, second.bandwidth_limit) == (Encoding.GZIP, 500)

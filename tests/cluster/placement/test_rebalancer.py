@@ -117,7 +117,7 @@ async def test_isolated_node_no_longer_owes_a_file_once_it_is_deleted(it: Story)
 async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     ours: Repository, monkeypatch: pytest.MonkeyPatch, when: str
 ) -> None:
-    placement, set_note, writer = ours.placement, ours.set_note, ours._writer
+    placement, set_note, writer = ours.placement, ours.set_record, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
     keeper = Rebalancer(Holdings(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
     file = FileState(memory_repository().store_bytes(b"a film"), "")
@@ -142,7 +142,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 
     if when == "as it ends":
         placement.mark_content_missing()
-        monkeypatch.setattr(ours, "set_note", write_first)
+        monkeypatch.setattr(ours, "set_record", write_first)
     else:
         monkeypatch.setattr(placement, "mark_content_missing", owe_slowly)
         write()

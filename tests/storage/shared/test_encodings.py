@@ -30,12 +30,12 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
     bucket, lost, notes = Bucket(), bytes(32), {"Büro": b"a peer"}
     with closing(Repository(SharedStore(conninfo, bucket, first_head(7), WALL), WALL)) as node:
         put(node, "/Übung/Größe.txt", "naïve ☾".encode())
-        node.set_note("links", "Büro", b"a peer")
+        node.set_record("links", "Büro", b"a peer")
         if "latin1" in conninfo:
             with pytest.raises(BadRequestError, match="encoding is not UTF8"):
-                node.set_note("links", "☾", b"far")
+                node.set_record("links", "☾", b"far")
         else:
-            node.set_note("links", "☾", notes.setdefault("☾", b"far"))
+            node.set_record("links", "☾", notes.setdefault("☾", b"far"))
         lose(node.store, [lost])
         assert (node.notes("links"), node.lost_chunks.list_to_fetch(9)) == (notes, [lost])
     with (

@@ -61,7 +61,7 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     fill(small / "others")
     for number in range(100):
         remove(node, f"/f{number}")
-        node.set_note("a note", f"{number}", b"n" * 100)
+        node.set_record("a note", f"{number}", b"n" * 100)
     assert GarbageCollector(node, clock).run(deleted=True).freed_bytes > 5 * MIB
     assert (files(node), verify(node).count) == ({"/kept": kept}, 0)
 

@@ -52,7 +52,7 @@ def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
         store.put_chunks([A])
         step(store, {NAME: b"body"}, conflicts={b"c": True})
         head = commit_once(store)
-        store.set_note("links", "a", b"1")
+        store.set_record("links", "a", b"1")
         store.retain_nodes_up_to(head.seq)
     with closing(EmbeddedStore(tmp_path, first_head(99))) as store:
         assert (store.head(), has_all(store, A)) == (head, True)

@@ -91,7 +91,7 @@ def fill(store: Open) -> None:
         pull(node, other)
         snapshot(node, "monday")
         put(node, "/many/1", b"after the snapshot")
-        node.set_note("links", "1", b"a peer")
+        node.set_record("links", "1", b"a peer")
 
 
 def seen(node: Repository) -> tuple[object, ...]:

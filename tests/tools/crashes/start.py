@@ -142,7 +142,7 @@ class StartStory:
         folder = DataFolder(base / "data")
         granted = folder.read_granted_join()
         if granted is not None:
-            data.repository.set_note("joined", granted.address, fingerprint(data.key))
+            data.repository.set_record("joined", granted.address, fingerprint(data.key))
             folder.remove_granted_join()
         folder.remove_unshown_key()
 

@@ -99,7 +99,7 @@ class Store:
         self.repository = open_repository(folder.path, NODE, self.wall)
         self.keep_log_short()
         below = self.repository.store
-        plain, make = below.set_note, below.commit
+        plain, make = below.set_record, below.commit
 
         def commit(made: Commit) -> set[bytes]:
             gone = make(made)
@@ -110,7 +110,7 @@ class Store:
             plain(space, name, value)
             self.note(is_promised=False)
 
-        below.set_note, below.commit = set_note, commit  # type: ignore[method-assign]
+        below.set_record, below.commit = set_note, commit  # type: ignore[method-assign]
         self.note()
 
     def keep_log_short(self) -> None:
