@@ -215,7 +215,7 @@ def test_dropped_nodes_go_with_the_next_commit_unless_a_view_needs_them(store: S
     with pytest.raises(CorruptError):
         store.node(NAME)
     step(store, {NAME: b"body"})
-    reader = store.pins.take(store.head)
+    reader = store.pins.acquire(store.head)
     step(store, dropped=[NAME])
     step(store)
     assert store.node(NAME) == b"body"

@@ -435,7 +435,7 @@ class Pins:
         self._readers: dict[int, int] = {}  # open views of each head, by its seq
         self._dropped: dict[bytes, int] = {}  # first seq at which each node is not needed
 
-    def take(self, head: Callable[[], Head]) -> Head:
+    def acquire(self, head: Callable[[], Head]) -> Head:
         """Pin the current head and return it."""
         with self._lock:
             current = head()
@@ -443,7 +443,7 @@ class Pins:
             return current
 
     def release(self, seq: int) -> None:
-        """Undo one `take`."""
+        """Undo one `acquire`."""
         with self._lock:
             self._readers[seq] -= 1
             if not self._readers[seq]:

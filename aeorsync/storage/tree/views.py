@@ -88,7 +88,7 @@ class NodeCache:
     def view(self) -> "View":
         """Open a consistent view of the current trees; use it in a ``with`` block."""
         pins = self._store.pins
-        return View(pins.take(self._store.head), self, pins.release)
+        return View(pins.acquire(self._store.head), self, pins.release)
 
     def reader(self, *, once: bool = False) -> Reader:
         """Return a node reader for one scan. With ``once``, the nodes are not cached."""

@@ -186,7 +186,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
     store._wall = clock = FakeClock()
     store._last_heartbeat_at = clock.monotonic()
     store.begin_run()
-    store.pins.take(store.head)
+    store.pins.acquire(store.head)
     with pytest.raises(CorruptError):
         store.node(b"n" * 32)
     clock.now += (DEAD_AFTER_S + 1) * 1000
