@@ -202,7 +202,7 @@ class MemoryStore:
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
             self._head = commit.after
-            self.pins.record(commit, removed)
+            self.pins.record_commit(commit, removed)
             return removed
 
     def flush(self) -> None:

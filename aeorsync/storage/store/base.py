@@ -471,7 +471,7 @@ class Pins:
         with self._lock:
             return list(self._dropped)
 
-    def record(self, commit: Commit, removed: list[bytes]) -> None:
+    def record_commit(self, commit: Commit, removed: list[bytes]) -> None:
         """Record a commit that is now durable, and which nodes it removed."""
         with self._lock:
             for name in removed:

@@ -353,7 +353,7 @@ class EmbeddedStore(Records):
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
             self._head = commit.after
-            self.pins.record(commit, removed)
+            self.pins.record_commit(commit, removed)
             return removed
 
     @may_use_reserve
