@@ -55,7 +55,7 @@ class Compaction:
     database: Database
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
-    room: DiskSpace
+    disk_space: DiskSpace
     lose: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
@@ -95,10 +95,10 @@ class Compaction:
                 break
             if not _is_due(sizes[number], live, garbage):
                 continue
-            bad, step = list[bytes](), self.room.step()
+            bad, step = list[bytes](), self.disk_space.step()
             for batch in by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
                 bad += self._move(batch)
-                if self.room.is_short and not bad:
+                if self.disk_space.is_short and not bad:
                     self._truncate(number)
                 if not should_continue():
                     break
@@ -141,7 +141,7 @@ class Compaction:
         failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
-            locations = self.room.lend(lambda: self.packs.append(chunks)) if good else []
+            locations = self.disk_space.lend(lambda: self.packs.append(chunks)) if good else []
         except OSError as error:
             raise refused(error, "nothing was lost") from error
         moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, locations, strict=True)}
@@ -150,7 +150,7 @@ class Compaction:
             if self.packs.failures != failures:
                 # Another thread's fsync failed in between, so the copies may be lost.
                 raise UnavailableError("the disk failed to store a copy durably; nothing was lost")
-            self.room.lend(lambda: self._update_locations(moves))
+            self.disk_space.lend(lambda: self._update_locations(moves))
         return list(bad)
 
     def _update_locations(self, moves: dict[bytes, tuple[Location, Location]]) -> None:
