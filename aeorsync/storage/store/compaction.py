@@ -56,7 +56,7 @@ class Compaction:
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
     disk_space: DiskSpace
-    lose: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
+    quarantine: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
 
@@ -137,7 +137,7 @@ class Compaction:
             except CorruptError:
                 bad[name] = location
         if bad:
-            self.lose(bad)
+            self.quarantine(bad)
         failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
