@@ -164,12 +164,12 @@ class Compaction:
 
     def _truncate(self, number: int) -> None:
         """Truncate a pack after its last indexed chunk."""
-        end = self._needed_until(number)
+        end = self._last_indexed_offset(number)
         if end is not None:
             with suppress(OSError):
                 self.packs.cut(number, end or len(MAGIC))
 
-    def _needed_until(self, number: int) -> int | None:
+    def _last_indexed_offset(self, number: int) -> int | None:
         """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""
         query = "SELECT coalesce(max(at + stored), 0) FROM chunks WHERE pack = ?"
         # A chunk may leave and re-enter the index, so check both under the write lock.
@@ -179,7 +179,7 @@ class Compaction:
             return int(self.database.rows(query, (number,))[0][0])
 
     def _remove_if_empty(self, number: int) -> bool:
-        if self._needed_until(number) != 0:
+        if self._last_indexed_offset(number) != 0:
             return False
         try:
             self.packs.remove(number)
