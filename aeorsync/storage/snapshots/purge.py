@@ -33,7 +33,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100
 """Maximum number of duplicate paths that are reported."""
-Applies: TypeAlias = Callable[[bytes, Entry], bool]
+PurgeFilter: TypeAlias = Callable[[bytes, Entry], bool]
 """A predicate for whether a purge applies to the entry at a key."""
 
 
@@ -145,7 +145,7 @@ def has_traces(
     record: Snapshot | Fork,
     path: TreePath,
     seen: Knowledge,
-    applies: Applies = _accept_all,
+    applies: PurgeFilter = _accept_all,
     current: PreservedVersions = None,
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
@@ -158,7 +158,7 @@ def remove_purged_versions(
     record: Snapshot | Fork,
     path: TreePath,
     seen: Knowledge,
-    applies: Applies = _accept_all,
+    applies: PurgeFilter = _accept_all,
     current: PreservedVersions = None,
 ) -> None:
     """Rewrite a snapshot or fork without the versions of a path that ``seen`` covers.
