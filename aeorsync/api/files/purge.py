@@ -30,7 +30,7 @@ from aeorsync.storage.records.purges import (
     vector_digest,
 )
 from aeorsync.storage.snapshots.earlier_paths import earlier_paths
-from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgeSurvey, survey
+from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgePreview, survey
 from aeorsync.wire.conflicts import Author
 
 REPORT_TIMEOUT_MS: Final = 60_000
@@ -205,7 +205,7 @@ def _unpurged_earlier_paths(node: Node, path: TreePath) -> list[UnpurgedPath]:
 
 
 def _build_purge_reply(
-    path: TreePath, found: PurgeSurvey, earlier: list[UnpurgedPath], name: str | None
+    path: TreePath, found: PurgePreview, earlier: list[UnpurgedPath], name: str | None
 ) -> PurgedReply:
     return PurgedReply(
         id=name,

@@ -194,7 +194,7 @@ def purge_and_record(
     """Purge a path in a draft, and record it for all nodes; see `storage.changes.purge`.
 
     With ``is_exact``, raises `PreconditionError` if the path now has versions that were not seen.
-    With ``in_snapshots`` (`PurgeSurvey.in_snapshots`), only old versions are purged.
+    With ``in_snapshots`` (`PurgePreview.in_snapshots`), only old versions are purged.
     """
     record: Vector | _OldVersions
     if in_snapshots is None:

@@ -37,7 +37,7 @@ PurgeFilter: TypeAlias = Callable[[bytes, Entry], bool]
 """A predicate for whether a purge applies to the entry at a key."""
 
 
-class PurgeSurvey(msgspec.Struct, frozen=True):
+class PurgePreview(msgspec.Struct, frozen=True):
     """The files, contents and snapshots that a purge of a path would affect."""
 
     files: int  # files and symlinks, deleted ones included
@@ -78,7 +78,7 @@ class _Findings:
         return is_any
 
 
-def survey(repository: Repository, path: TreePath, *, old_versions: bool = False) -> PurgeSurvey:
+def survey(repository: Repository, path: TreePath, *, old_versions: bool = False) -> PurgePreview:
     """Determine what a purge of a path would affect. Blocking; reads the whole live tree.
 
     With ``old_versions``, the contents of live files at or below the path are excluded.
@@ -107,7 +107,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
         copies = _copies(view, path, {content for _, content in known})
         conflicts = list(islice(_conflicts(view, path), MAX_COPIES)) if old_versions else []
     files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
-    return PurgeSurvey(files, len(known), names, copies, findings.seen, equal, conflicts)
+    return PurgePreview(files, len(known), names, copies, findings.seen, equal, conflicts)
 
 
 def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
