@@ -30,7 +30,7 @@ from aeorsync.storage.records.purges import (
     vector_digest,
 )
 from aeorsync.storage.snapshots.earlier_paths import earlier_paths
-from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgePreview, survey
+from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgePreview, preview_purge
 from aeorsync.wire.conflicts import Author
 
 REPORT_TIMEOUT_MS: Final = 60_000
@@ -164,7 +164,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     if path == paths.ROOT:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
-    found = await blocking.run(survey, repository, path, old_versions=request.old_versions)
+    found = await blocking.run(preview_purge, repository, path, old_versions=request.old_versions)
     earlier = await blocking.run(_unpurged_earlier_paths, call.node, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))

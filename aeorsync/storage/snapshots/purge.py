@@ -78,7 +78,7 @@ class _Findings:
         return is_any
 
 
-def survey(repository: Repository, path: TreePath, *, old_versions: bool = False) -> PurgePreview:
+def preview_purge(repository: Repository, path: TreePath, *, old_versions: bool = False) -> PurgePreview:
     """Determine what a purge of a path would affect. Blocking; reads the whole live tree.
 
     With ``old_versions``, the contents of live files at or below the path are excluded.

@@ -12,7 +12,7 @@ from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.purge import survey
+from aeorsync.storage.snapshots.purge import preview_purge
 from aeorsync.storage.tree.snapshot_records import PURGES, path_in_purge
 from tests.storage.maintenance.test_purging import carry_out, in_snapshot, left, past_of, share
 from tests.storage.shortcuts import snapshot
@@ -41,7 +41,7 @@ def edit(node: Repository) -> None:
 
 def purge_old_versions(node: Repository) -> None:
     path = parse("/docs")
-    found = survey(node, path, old_versions=True)
+    found = preview_purge(node, path, old_versions=True)
     facts = {"path": path, "seen": found.seen, "in_snapshots": found.in_snapshots}
     node.commit(partial(purge_and_record, node, purge_id="0" * 16, **facts), alone=True).result(30)
 
@@ -58,7 +58,7 @@ def test_old_versions_leave_history_trash_and_snapshots_of_all_nodes(here, clock
     edit(here)
     share(there, here)
     before = files(here)
-    found = survey(here, parse("/docs"), old_versions=True)
+    found = preview_purge(here, parse("/docs"), old_versions=True)
     assert (found.files, found.contents, found.snapshots) == (2, 2, ["monday"])
     purge_old_versions(here)
     share(there, here)
@@ -109,7 +109,7 @@ def test_a_deleted_version_beside_a_new_file_is_removed(here, clock, latest: byt
     created = put(there, "/docs/a", CURRENT)
     share(there, here)
     share(here, there)
-    assert survey(here, parse("/docs"), old_versions=True).conflicts == []
+    assert preview_purge(here, parse("/docs"), old_versions=True).conflicts == []
     clock.now += 5000
     put(there, "/docs/a", latest, base=(created.dot,))
     clock.now += 5000
@@ -119,14 +119,14 @@ def test_a_deleted_version_beside_a_new_file_is_removed(here, clock, latest: byt
     for node in (here, there):
         assert carry_out(node, clock)
         assert (files(node)["/docs/a"], lacks_old_bytes(node)) == (latest, True)
-        assert survey(node, parse("/docs"), old_versions=True).conflicts == []
+        assert preview_purge(node, parse("/docs"), old_versions=True).conflicts == []
 
 
 def test_conflicts_are_kept_and_reported(here, clock) -> None:
     there = memory_repository(2, clock)
     put(there, "/docs/a", CURRENT)
     exchange(there, here)
-    assert survey(here, parse("/docs"), old_versions=True).conflicts == ["/docs/a"]
+    assert preview_purge(here, parse("/docs"), old_versions=True).conflicts == ["/docs/a"]
     purge_old_versions(here)
     assert carry_out(here, clock)
     assert not here.missing_chunks([chunk_id(OLD), chunk_id(CURRENT)])

@@ -23,7 +23,7 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record, read_purges
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.purge import survey
+from aeorsync.storage.snapshots.purge import preview_purge
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
@@ -72,7 +72,7 @@ def fill(node: Repository, clock: FakeClock) -> None:
 
 def purge(node: Repository, path: str = PATH) -> None:
     operation = partial(
-        purge_and_record, node, purge_id="0" * 16, path=path, seen=survey(node, path).seen
+        purge_and_record, node, purge_id="0" * 16, path=path, seen=preview_purge(node, path).seen
     )
     node.commit(operation, alone=True).result(30)
 
@@ -136,7 +136,7 @@ def test_purge_leaves_no_trace_on_disk_and_nothing_to_restore(
     with pytest.raises(NotFoundError, match="nothing was deleted"):
         do(here, operations.undelete, PATH)
     with pytest.raises(NotFoundError):
-        survey(here, PATH)
+        preview_purge(here, PATH)
 
 
 def test_purging_a_folder_removes_its_live_and_deleted_files(
@@ -183,7 +183,7 @@ def test_identical_files_elsewhere_are_kept_and_reported(
 ) -> None:
     put(here, "/copy", SECRET)
     snapshot(here, "monday")
-    found = survey(here, PATH)
+    found = preview_purge(here, PATH)
     assert (found.files, found.contents, found.snapshots) == (1, 2, ["monday"])
     assert found.copies == ["/copy"]
     purge(here)
@@ -198,7 +198,7 @@ def test_survey_reports_former_paths_where_the_content_is_restorable(
     clock.now += 10_000
     put(node, "/diary", b"a boat")
     do(node, operations.rename, "/notes", "/passwords")
-    assert set(survey(node, "/passwords").copies) == {"/notes", "/diary"}
+    assert set(preview_purge(node, "/passwords").copies) == {"/notes", "/diary"}
 
 
 def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
@@ -210,7 +210,7 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
     edit, place = put(node, "/f", b"a boat"), replaced_version_key(b"f", first)
     with node.view() as view:
         other.merge_peer_entries([(place, view.entry(place))], 7).result(30)
-    assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
+    assert first.n <= preview_purge(other, "/f").seen[first.incarnation] < edit.n
 
 
 def test_unseen_version_survives_even_if_two_nodes_retained_it(
