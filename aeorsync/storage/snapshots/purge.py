@@ -140,7 +140,7 @@ def _accept_all(_key: bytes, _entry: Entry) -> bool:
     return True
 
 
-def has_traces(
+def contains_purged_versions(
     view: View,
     record: Snapshot | Fork,
     path: TreePath,
