@@ -104,7 +104,7 @@ def preview_purge(repository: Repository, path: TreePath, *, old_versions: bool 
         if not (is_there or names):
             raise NotFoundError(f"there is no record of {path}")
         known = findings.known
-        copies = _copies(view, path, {content for _, content in known})
+        copies = _find_duplicate_paths(view, path, {content for _, content in known})
         conflicts = list(islice(_conflicts(view, path), MAX_COPIES)) if old_versions else []
     files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
     return PurgePreview(files, len(known), names, copies, findings.seen, equal, conflicts)
@@ -116,7 +116,7 @@ def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
             yield path_in_fork(key) or from_key(key)
 
 
-def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
+def _find_duplicate_paths(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
     """Return other paths that have or had one of these contents, in the tree or a fork.
 
     A renamed file can still be recovered under its old name. Empty files do not count as copies.
