@@ -116,7 +116,7 @@ def restore_version(
     if path == ROOT:
         raise BadRequestError("the root has no versions")
     refuse_restore(draft.view, path)
-    _refuse_folder(draft, path)
+    _reject_if_folder(draft, path)
     plan: _Plan = [(to_key(path), encode_entry(Entry((version,))))]
     return _apply_plan(repository, draft, plan, parent(path))
 
@@ -138,7 +138,7 @@ def restore_discarded_version(
     state = Entry((version,))
     if _states(entry) == _states(state):
         return None
-    _refuse_folder(draft, path)
+    _reject_if_folder(draft, path)
     replaced = _save_current_versions(draft, key)
     if parent(path) != ROOT:
         make_folder(draft, parent(path))
@@ -155,7 +155,7 @@ def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
     return found
 
 
-def _refuse_folder(draft: Draft, path: TreePath) -> None:
+def _reject_if_folder(draft: Draft, path: TreePath) -> None:
     visible = draft.live(path)
     is_folder = visible is not None and visible.winner.kind == Kind.DIRECTORY
     if is_folder or draft.has_inside(to_key(path)):
