@@ -194,7 +194,7 @@ def _apply_plan(
         context = entry.context if entry is not None else ()
         if data is not None:
             # Using one context for all versions recreates any conflict between them.
-            versions = _sorted(_to_restore(data, entry))
+            versions = _sorted(_entry_to_restore(data, entry))
             for version in versions:
                 draft.write(
                     from_key(key), state_of(version, base=restored_base(entry, versions)), context
@@ -232,10 +232,10 @@ def _is_one_file(plan: _Plan) -> bool:
 
 def _differs(entry: Entry | None, data: bytes | None) -> bool:
     """Whether restoring an encoded entry would change the current entry."""
-    return _states(entry) != ([] if data is None else _states(_to_restore(data, entry)))
+    return _states(entry) != ([] if data is None else _states(_entry_to_restore(data, entry)))
 
 
-def _to_restore(data: bytes, entry: Entry | None) -> Entry:
+def _entry_to_restore(data: bytes, entry: Entry | None) -> Entry:
     """Decode an old entry and apply the permission restrictions of the current entry."""
     return Entry(
         tuple(_with_current_restrictions(old, entry) for old in decode_entry(data).versions)
