@@ -149,7 +149,7 @@ def restore_discarded_version(
 def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
     """Save the current versions of a path as past versions, and return them."""
     entry = draft.entry(key)
-    found = [one for one in _sorted(entry) if one.kind != Kind.DIRECTORY] if entry else []
+    found = [one for one in _visible_by_rank(entry) if one.kind != Kind.DIRECTORY] if entry else []
     for one in found:
         replaced_versions.retain_version(draft, key, one)
     return found
@@ -194,7 +194,7 @@ def _apply_plan(
         context = entry.context if entry is not None else ()
         if data is not None:
             # Using one context for all versions recreates any conflict between them.
-            versions = _sorted(_entry_to_restore(data, entry))
+            versions = _visible_by_rank(_entry_to_restore(data, entry))
             for version in versions:
                 draft.write(
                     from_key(key), state_of(version, base=restored_base(entry, versions)), context
@@ -254,9 +254,9 @@ def _states(entry: Entry | None) -> list[PathState]:
     """Return the states of an entry's visible versions, without history; empty if deleted."""
     if entry is None or not visible_versions(entry).is_live:
         return []
-    return [state_of(version, base=b"") for version in _sorted(entry)]
+    return [state_of(version, base=b"") for version in _visible_by_rank(entry)]
 
 
-def _sorted(entry: Entry) -> list[Version]:
+def _visible_by_rank(entry: Entry) -> list[Version]:
     visible = visible_versions(entry)
     return sorted((visible.winner, *visible.losers), key=lambda version: version.rank)
