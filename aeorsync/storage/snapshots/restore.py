@@ -136,7 +136,7 @@ def restore_discarded_version(
     entry = draft.entry(key)
     version = _with_current_restrictions(version, entry)
     state = Entry((version,))
-    if _states(entry) == _states(state):
+    if _visible_states(entry) == _visible_states(state):
         return None
     _reject_if_folder(draft, path)
     replaced = _save_current_versions(draft, key)
@@ -232,7 +232,7 @@ def _is_one_file(plan: _Plan) -> bool:
 
 def _differs(entry: Entry | None, data: bytes | None) -> bool:
     """Whether restoring an encoded entry would change the current entry."""
-    return _states(entry) != ([] if data is None else _states(_entry_to_restore(data, entry)))
+    return _visible_states(entry) != ([] if data is None else _visible_states(_entry_to_restore(data, entry)))
 
 
 def _entry_to_restore(data: bytes, entry: Entry | None) -> Entry:
@@ -250,7 +250,7 @@ def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:
     return replace(old, content_type=modes.restrict_read_bits(old.content_type, closed))
 
 
-def _states(entry: Entry | None) -> list[PathState]:
+def _visible_states(entry: Entry | None) -> list[PathState]:
     """Return the states of an entry's visible versions, without history; empty if deleted."""
     if entry is None or not visible_versions(entry).is_live:
         return []
