@@ -7,7 +7,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.runtime import blocking
-from aeorsync.storage.snapshots.retention import Lifecycle, Months, lifecycle, write_lifecycle
+from aeorsync.storage.snapshots.retention import Lifecycle, Months, read_lifecycle, write_lifecycle
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -32,7 +32,7 @@ class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @routes.add("GET", "/system/lifecycle")
 async def show(call: Call) -> Json[Lifecycle]:
     """Get the snapshot retention settings."""
-    return json_response(await blocking.run(lifecycle, call.node.repository))
+    return json_response(await blocking.run(read_lifecycle, call.node.repository))
 
 
 @routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(IDEMPOTENCY_KEY,))

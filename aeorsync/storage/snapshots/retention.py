@@ -67,7 +67,7 @@ def _read(repository: Repository, visible: VisibleVersions | None) -> Lifecycle:
         return DEFAULT
 
 
-def lifecycle(repository: Repository) -> Lifecycle:
+def read_lifecycle(repository: Repository) -> Lifecycle:
     """Return the rules as of the last commit. Blocking."""
     with repository.view() as view:
         return _read(repository, view.sight(RECORD))

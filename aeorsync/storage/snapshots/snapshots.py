@@ -28,7 +28,7 @@ from aeorsync.storage.records.record_cache import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import PromotionResult
-from aeorsync.storage.snapshots.retention import lifecycle, require_snapshots_enabled
+from aeorsync.storage.snapshots.retention import read_lifecycle, require_snapshots_enabled
 from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
     Fork,
@@ -336,7 +336,7 @@ def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
 
 def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
     """Whether the rules require a snapshot before a deletion made now. Blocking."""
-    rules = lifecycle(repository)
+    rules = read_lifecycle(repository)
     if not (rules.snapshot_before_delete and rules.snapshot_writes_enabled):
         return False
     return not any(
@@ -349,7 +349,7 @@ def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
 
 def prune_snapshots(repository: Repository, now_ms: int) -> int:
     """Delete the snapshots whose retention has expired, and return their number. Blocking."""
-    retention = lifecycle(repository).snapshot_retention
+    retention = read_lifecycle(repository).snapshot_retention
     months = {"auto": retention.auto_months, "manual": retention.manual_months}
     found = [
         snapshot
