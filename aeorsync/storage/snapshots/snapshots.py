@@ -48,7 +48,7 @@ MAX_NAME = 255
 """Maximum length of a name, in bytes."""
 MAX_METADATA = 16 * 1024
 """Maximum total size of the keys and values in a snapshot's metadata, in bytes."""
-DELETE_MS: Final = 60_000
+DELETE_SNAPSHOT_INTERVAL_MS: Final = 60_000
 """Minimum interval between two snapshots that are created before deletions."""
 
 
@@ -342,7 +342,7 @@ def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
     return not any(
         known.reason == "delete"
         and known.node == repository.head.node
-        and abs(now_ms - known.created_at) < DELETE_MS
+        and abs(now_ms - known.created_at) < DELETE_SNAPSHOT_INTERVAL_MS
         for known in snapshots(repository)
     )
 
