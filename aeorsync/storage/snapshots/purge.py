@@ -27,7 +27,7 @@ from aeorsync.storage.changes.purge import (
     related_entries_in_view,
 )
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import change_trees, commit, not_replicated_error
+from aeorsync.storage.snapshots.snapshots import replace_trees, commit, not_replicated_error
 from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_every
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -180,7 +180,7 @@ def remove_purged_versions(
             )
             for root in record.trees
         )
-        change = partial(change_trees, repository, record=record, live=live, dead=dead)
+        change = partial(replace_trees, repository, record=record, live=live, dead=dead)
         commit(repository, change).result()
 
 

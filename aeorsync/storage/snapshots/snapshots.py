@@ -166,7 +166,7 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
     return chosen
 
 
-def change_trees(
+def replace_trees(
     repository: Repository,
     draft: Draft,
     record: Snapshot | Fork,
