@@ -46,7 +46,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.maintenance.marking import read_stored_node
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import KeptTree, kept_trees
+from aeorsync.storage.snapshots.snapshots import RetainedTree, kept_trees
 from aeorsync.storage.store.base import BEFORE_ALL, Store
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.tree.snapshot_records import SNAPSHOTS
@@ -203,7 +203,7 @@ class _VerificationRun:
         self._absent = None
         self._check_unreferenced_nodes()
 
-    def _may_be_absent(self, kept: KeptTree) -> bool:
+    def _may_be_absent(self, kept: RetainedTree) -> bool:
         """Whether another node created a tree that has never been complete on this node."""
         return kept.node != self._view.head.node and kept.root.hex() not in self._were_whole
 

@@ -363,7 +363,7 @@ def prune_snapshots(repository: Repository, now_ms: int) -> int:
     return len(found)
 
 
-class KeptTree(NamedTuple):
+class RetainedTree(NamedTuple):
     """A tree of a snapshot, or the base tree of a fork."""
 
     root: bytes
@@ -372,7 +372,7 @@ class KeptTree(NamedTuple):
     node: int  # id of the node that made the snapshot or fork
 
 
-def kept_trees(repository: Repository) -> list[KeptTree]:
+def kept_trees(repository: Repository) -> list[RetainedTree]:
     """Return all trees of snapshots and forks.
 
     Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
@@ -383,7 +383,7 @@ def kept_trees(repository: Repository) -> list[KeptTree]:
     named += [(one, f"snapshot {one.name}") for one in found_snapshots]
     named += [(one, f"base of fork {one.name}") for one in found_forks]
     return [
-        KeptTree(root, name, is_tombstone_tree, one.node)
+        RetainedTree(root, name, is_tombstone_tree, one.node)
         for one, name in named
         for root, is_tombstone_tree in zip(one.trees, (False, True), strict=True)
         if root != EMPTY_ROOT
