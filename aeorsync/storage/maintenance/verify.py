@@ -46,7 +46,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.maintenance.marking import read_stored_node
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import RetainedTree, kept_trees
+from aeorsync.storage.snapshots.snapshots import RetainedTree, retained_trees
 from aeorsync.storage.store.base import BEFORE_ALL, Store
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.tree.snapshot_records import SNAPSHOTS
@@ -186,7 +186,7 @@ class _VerificationRun:
 
     def _check_snapshots(self) -> None:
         try:
-            trees = kept_trees(self._repository)
+            trees = retained_trees(self._repository)
         except CorruptError as error:
             self.found.add("snapshot", None, f"the snapshot list cannot be read: {error.message}")
             trees = []

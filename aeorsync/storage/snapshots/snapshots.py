@@ -372,7 +372,7 @@ class RetainedTree(NamedTuple):
     node: int  # id of the node that made the snapshot or fork
 
 
-def kept_trees(repository: Repository) -> list[RetainedTree]:
+def retained_trees(repository: Repository) -> list[RetainedTree]:
     """Return all trees of snapshots and forks.
 
     Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
@@ -391,8 +391,8 @@ def kept_trees(repository: Repository) -> list[RetainedTree]:
 
 
 def kept_roots(repository: Repository) -> dict[bytes, str]:
-    """Return the names of all `kept_trees`, indexed by root.
+    """Return the names of all `retained_trees`, indexed by root.
 
     Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
     """
-    return {kept.root: kept.name for kept in kept_trees(repository)}
+    return {kept.root: kept.name for kept in retained_trees(repository)}

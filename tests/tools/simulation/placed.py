@@ -53,7 +53,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.placement import Placement
-from aeorsync.storage.snapshots.snapshots import kept_trees
+from aeorsync.storage.snapshots.snapshots import retained_trees
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, is_sound
 from aeorsync.storage.tree.views import is_system_key
@@ -334,7 +334,7 @@ class Placed(Small):
                 found |= self._files(versions)
         if self.snapshots or self.forks:
             for node in nodes:
-                for kept in kept_trees(node.repository):
+                for kept in retained_trees(node.repository):
                     found |= self._contents_of(node, kept.root)
         return found
 
