@@ -26,7 +26,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 
 POLL_INTERVAL_S: Final = 5.0
 """Pause between two checks for new records."""
@@ -109,7 +109,7 @@ class SnapshotTreeFetcher:
         Local records about trees that no snapshot or fork names any more are removed.
         """
         repository = self._repository
-        roots = kept_roots(repository)
+        roots = retained_roots(repository)
         whole = COMPLETE_TREES.all(repository).keys()
         named = {root.hex() for root in roots}
         for kind in (COMPLETE_TREES, DAMAGED_TREES):

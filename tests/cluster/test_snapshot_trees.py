@@ -18,7 +18,7 @@ from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, kept_roots
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.cluster.pairs import put_each
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, noise, put_large, remove
@@ -55,7 +55,7 @@ def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
     remove(theirs, "/large")
     name_snapshot(theirs, "ab", snapshot)
     cycle(ours, peer)
-    assert snapshot in kept_roots(ours)
+    assert snapshot in retained_roots(ours)
     assert ours.trees.missing([snapshot])
     return snapshot
 

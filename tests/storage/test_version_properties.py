@@ -13,7 +13,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from tests.storage.shortcuts import alone, snapshot, texts, tree_nodes
 from tests.support.repositories import do, entry_at, files, open_repository, put
 
@@ -120,7 +120,7 @@ class World:
         """Delete every tree node that no retained root refers to."""
         node = self.node
         node.recheck_trees().result(30)
-        roots = (node.head.root, node.head.graves, *kept_roots(node))
+        roots = (node.head.root, node.head.graves, *retained_roots(node))
         needed = set().union(*(tree_nodes(node, root) for root in roots))
         node.store.sweep(set(node.store.node_names(b"", 100_000)) - needed, [], 0)
         node._cache.clear()

@@ -29,7 +29,7 @@ from aeorsync.storage.snapshots.snapshots import (
     Snapshot,
     find_record,
     forks,
-    kept_roots,
+    retained_roots,
     not_replicated_error,
     snapshots,
 )
@@ -122,7 +122,7 @@ def find_root(
     for snapshot in snapshots(node.repository):
         if snapshot.trees[0] == root:
             return find_snapshot(node, snapshot.id).trees
-    if root not in kept_roots(node.repository):
+    if root not in retained_roots(node.repository):
         raise NotFoundError("there is no such version")
     if not node.repository.has_trees((root, EMPTY_ROOT)):
         raise not_replicated_error("this version")
@@ -134,7 +134,7 @@ def _unmask_root(node: Node, text: str, positions: FeedPositions) -> bytes:
 
     See `FeedPositions.mask_root`.
     """
-    kept = [*(one.trees[0] for one in snapshots(node.repository)), *kept_roots(node.repository)]
+    kept = [*(one.trees[0] for one in snapshots(node.repository)), *retained_roots(node.repository)]
     for root in (node.repository.head.root, *kept):
         if positions.mask_root(root.hex()) == text:
             return root

@@ -51,7 +51,7 @@ from aeorsync.storage.maintenance.droppable_files import (
     DroppableFiles,
 )
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import PERMIT
 from aeorsync.storage.store.notes import TEXT, Note
 from aeorsync.storage.tree.views import View
@@ -248,7 +248,7 @@ class Holdings:
         held: dict[int, list[str]] = {}
         has_past = HISTORY_FETCHED_FOR.read(self.repository) == self._placement.digest
         with self.repository.view() as view:
-            roots = kept_roots(self.repository) if ours else ()
+            roots = retained_roots(self.repository) if ours else ()
             then = get_from_trees(
                 roots, partial(_node_if_here, view), (wanted[at][0] for at in ours)
             )

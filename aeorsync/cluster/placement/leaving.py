@@ -40,7 +40,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.wire.holdings import HoldingRequest
 
 POLL_S: Final = 2.0
@@ -248,7 +248,7 @@ class Departure:
 
     async def _check_new_trees(self) -> None:
         """Check whether new snapshots are complete, so that `_snapshot_roots` includes them."""
-        roots = {*await blocking.run(kept_roots, self._repository)}
+        roots = {*await blocking.run(retained_roots, self._repository)}
         if not roots.issubset(self._checked_roots):
             await self._trees.fetch_incomplete_trees()
             self._checked_roots = roots
@@ -321,7 +321,7 @@ class Departure:
     def _snapshot_roots(self) -> list[str]:
         """Return the roots of all trees of snapshots and forks that this node has. Blocking."""
         whole = COMPLETE_TREES.all(self._repository)
-        return [root.hex() for root in kept_roots(self._repository) if root.hex() in whole]
+        return [root.hex() for root in retained_roots(self._repository) if root.hex() in whole]
 
     async def _node_has_trees(self, node: int, trees: list[str]) -> bool:
         """Return whether a node has some trees with all files."""

@@ -14,7 +14,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.maintenance.droppable_files import file_digest
 from aeorsync.storage.maintenance.eviction import read_cutoffs
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import is_system_key
 
@@ -53,7 +53,7 @@ def survey(
     reported only with ``find_missing``.
     """
     with repository.view() as view:
-        roots = [view.head.root, view.head.graves, *kept_roots(repository)]
+        roots = [view.head.root, view.head.graves, *retained_roots(repository)]
         for entries in _iter_entry_batches(repository, roots):
             yield _classify(repository, entries, find_missing=find_missing)
 

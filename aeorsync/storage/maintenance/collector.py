@@ -54,7 +54,7 @@ from aeorsync.storage.maintenance.eviction import (
 )
 from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     MAINTENANCE_NOTES,
@@ -323,7 +323,7 @@ class _CollectionRun:
             if view.head != self._marked:
                 self._marking.add_head_tree(view.head.root)
                 self._marking.add_head_tree(view.head.graves)
-                self._absent = kept_roots(self.repository)
+                self._absent = retained_roots(self.repository)
                 self._marked = view.head
         # The tree of a snapshot may arrive from a peer without a change of the head.
         whole = COMPLETE_TREES.all(self.repository) if self._absent else {}

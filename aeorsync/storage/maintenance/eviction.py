@@ -33,7 +33,7 @@ from aeorsync.storage.chunk_access import file_chunk_ids
 from aeorsync.storage.maintenance.marking import GarbageMarker
 from aeorsync.storage.maintenance.thinning import BATCH, ReplacedVersion, replaced_by_path
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
 from aeorsync.storage.store.disk_space import format_size
 from aeorsync.storage.store.notes import DECIMAL, Note, as_json
@@ -119,7 +119,7 @@ def plan_eviction(
     marks = GarbageMarker(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
     with repository.view() as view:
         marks.add_head_tree(view.head.root)
-        for root, name in kept_roots(repository).items():
+        for root, name in retained_roots(repository).items():
             marks.add_snapshot_tree(root, name)
         protected, others = _split_protected_versions(view, check)
         last_good = _mark_and_measure_versions(repository, view, protected, marks, check)

@@ -390,7 +390,7 @@ def retained_trees(repository: Repository) -> list[RetainedTree]:
     ]
 
 
-def kept_roots(repository: Repository) -> dict[bytes, str]:
+def retained_roots(repository: Repository) -> dict[bytes, str]:
     """Return the names of all `retained_trees`, indexed by root.
 
     Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.

@@ -18,7 +18,7 @@ from aeorsync.storage.commit.tree_retention import RETAIN_ALL_SEQ
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, kept_roots
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import files, get, open_repository, pull, put, put_many
@@ -50,7 +50,7 @@ def test_a_snapshot_stays_readable_through_a_restart_right_after_it(tmp_path: Pa
     with closing(open_repository(tmp_path)) as node:
         churn(node)
         expected, kept = files(node), snapshot(node, "s")
-        assert set(kept_roots(node)) == {*kept.trees} - {EMPTY_ROOT}
+        assert set(retained_roots(node)) == {*kept.trees} - {EMPTY_ROOT}
     with closing(open_repository(tmp_path)) as node:
         churn(node, 3)
         assert past(node, kept.trees) == expected

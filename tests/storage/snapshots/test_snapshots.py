@@ -11,7 +11,7 @@ from aeorsync.storage.snapshots.snapshots import (
     SNAPSHOTS,
     Snapshot,
     find_record,
-    kept_roots,
+    retained_roots,
     snapshots,
 )
 from tests.storage.shortcuts import put_record, snapshot, tree_nodes
@@ -25,7 +25,7 @@ def test_snapshots_are_listed_from_their_records(node: Repository) -> None:
     for one in (late, early):
         put_record(node, join(SNAPSHOTS, f"{one.id}.json"), msgspec.json.encode(one))
     assert snapshots(node) == [early, late]
-    assert kept_roots(node) == {b"\x11" * 32: "snapshot late", b"\x22" * 32: "snapshot early"}
+    assert retained_roots(node) == {b"\x11" * 32: "snapshot late", b"\x22" * 32: "snapshot early"}
 
 
 RECORD = b'{"id": "%s", "name": "n", "root": "%s", "created_at": 1}'
@@ -43,7 +43,7 @@ NO_RECORDS = {
 @pytest.mark.parametrize("data", NO_RECORDS.values(), ids=NO_RECORDS)
 def test_malformed_snapshot_record_is_ignored(node: Repository, data: bytes) -> None:
     put_record(node, join(SNAPSHOTS, "x.json"), data)
-    assert (snapshots(node), kept_roots(node)) == ([], {})
+    assert (snapshots(node), retained_roots(node)) == ([], {})
     node.recheck_trees().result(30)
 
 

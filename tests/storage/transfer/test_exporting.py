@@ -23,7 +23,7 @@ from aeorsync.errors import (
 )
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
@@ -159,7 +159,7 @@ def test_an_export_that_fails_leaves_no_file_and_replaces_none(
     lose(source.store, [chunk_id(b"7 " * 100)])
     with pytest.raises(CorruptError, match="/d3/f7 cannot be exported"):
         write(source, tmp_path)
-    assert (list(tmp_path.iterdir()), kept_roots(source)) == ([], {})
+    assert (list(tmp_path.iterdir()), retained_roots(source)) == ([], {})
     (tmp_path / "export").write_bytes(b"precious")
     with pytest.raises(ConflictError, match="exists already"):
         write(memory_repository(), tmp_path)
@@ -181,9 +181,9 @@ def test_system_entries_come_only_when_asked_for(
     take_snapshot(source, "monday")
     file = write(source, tmp_path)
     assert import_archive(other, file).skipped > 0
-    assert kept_roots(other) == {}
+    assert retained_roots(other) == {}
     assert import_archive(other, file, system=True).skipped == 0
-    assert set(kept_roots(other).values()) == {"snapshot monday"}
+    assert set(retained_roots(other).values()) == {"snapshot monday"}
 
 
 def test_entries_from_the_future_are_refused(node: Repository, tmp_path: Path) -> None:
