@@ -85,7 +85,7 @@ class Timeline:
         """Return the versions that readers saw, best first: several for a conflict."""
         if len(self.present) <= 1:
             return self.present
-        ranked = tuple(_as_ranked(one, self.when_ms) for one in self.present)
+        ranked = tuple(_with_historical_rank(one, self.when_ms) for one in self.present)
         visible = visible_versions(Entry(ranked))
         return [
             next(one for one in self.present if is_same_state(one.version, version))
@@ -133,7 +133,7 @@ def _entries(view: View, path: TreePath) -> Iterator[tuple[bytes, Entry]]:
         yield from ((key, decode_entry(data)) for key, data in rows)
 
 
-def _as_ranked(one: PastVersion, when_ms: int) -> Version:
+def _with_historical_rank(one: PastVersion, when_ms: int) -> Version:
     """Return a version with the stamp and base by which readers ranked it at a time."""
     version = one.version
     if version.updated > when_ms:  # it holds the state of an earlier version
