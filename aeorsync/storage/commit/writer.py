@@ -34,7 +34,7 @@ from aeorsync.storage.commit.replaced_versions import ConflictBases, retain_repl
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.remote_chunks import ContentPlacement
-from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
+from aeorsync.storage.store.base import HAS_FUTURE_STAMPS, Change, Commit, Head, Store
 from aeorsync.storage.store.notes import Note, Notes, msgpack_encoding
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
@@ -410,7 +410,7 @@ class Writer:
             self.knowledge.record_ended_incarnations(draft.ended_dots)
         if commit.after.stamp < head.stamp:
             # The clock has gone far back: it was far ahead before, or is far behind now.
-            AHEAD.write(self._store, value=True)
+            HAS_FUTURE_STAMPS.write(self._store, value=True)
         self._cache.forget(self._store.commit(commit))
         self._free += draft.reusable_dots
         if commit.changes:

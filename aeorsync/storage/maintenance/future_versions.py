@@ -5,7 +5,7 @@ while its own clock is far ahead. Once the clock is correct, the node replaces e
 new version that has the same content, the same conflicts and a current stamp.
 
 Finding these versions requires a scan of all tree entries. The node scans only if the head's stamp
-is still ahead, or if the writer has recorded that it reverted to a lower stamp (`AHEAD`).
+is still ahead, or if the writer has recorded that it reverted to a lower stamp (`HAS_FUTURE_STAMPS`).
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import AHEAD
+from aeorsync.storage.store.base import HAS_FUTURE_STAMPS
 from aeorsync.storage.tree.views import View
 
 _BATCH: Final = 500
@@ -32,7 +32,7 @@ def may_have_future_versions(repository: Repository, wall: WallClock) -> bool:
     if now_ms < hlc.EARLIEST_MS:
         return False  # after a power cut the clocks of all nodes may be years behind
     is_last = hlc.is_too_far_ahead(repository.head.stamp, now_ms)
-    return is_last or bool(AHEAD.read(repository))
+    return is_last or bool(HAS_FUTURE_STAMPS.read(repository))
 
 
 def rewrite_future_versions(
@@ -51,7 +51,7 @@ def rewrite_future_versions(
         while keys := list(islice(found, _BATCH)):
             count += repository.commit(partial(_rewrite_versions, keys, node)).result()
     if node is None:
-        AHEAD.remove(repository)
+        HAS_FUTURE_STAMPS.remove(repository)
     return count
 
 

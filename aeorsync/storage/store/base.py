@@ -39,7 +39,7 @@ OLDEST = 0
 
 MAINTENANCE_NOTES = "care"
 """Namespace of the local records about maintenance: what is due, and when it last ran."""
-AHEAD = Note(MAINTENANCE_NOTES, "ahead", FLAG)
+HAS_FUTURE_STAMPS = Note(MAINTENANCE_NOTES, "ahead", FLAG)
 """Local flag that versions with future stamps may exist."""
 PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
