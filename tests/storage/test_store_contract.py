@@ -14,7 +14,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
     BEFORE_ALL,
     LOST,
-    PERMIT,
+    EVICTION_PERMIT,
     TOUCH_MS,
     Change,
     Commit,
@@ -134,7 +134,7 @@ def test_sweep_requires_a_valid_permit(store: Store) -> None:
     keep(store, A)
     for valid, goes in ((None, False), (b"another", False), (b"this one", True)):
         if valid is not None:
-            PERMIT.write(store, valid)
+            EVICTION_PERMIT.write(store, valid)
         assert store.sweep([], [A.id], 1 << 60, b"this one") is goes
         assert bool(store.missing([A.id])) is goes
 

@@ -13,7 +13,7 @@ from aeorsync.storage.store.base import (
     LOST,
     MAX_ANSWERS,
     OLDEST,
-    PERMIT,
+    EVICTION_PERMIT,
     SHORT_MS,
     Change,
     ChunkPosition,
@@ -148,7 +148,7 @@ class MemoryStore:
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
         with self._lock:
-            if permit and PERMIT.read(self) != permit:
+            if permit and EVICTION_PERMIT.read(self) != permit:
                 return False
             for name in nodes:
                 self._drop_node(name)

@@ -52,7 +52,7 @@ from aeorsync.storage.maintenance.droppable_files import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
-from aeorsync.storage.store.base import PERMIT
+from aeorsync.storage.store.base import EVICTION_PERMIT
 from aeorsync.storage.store.notes import TEXT, Note
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.holdings import HeldFile, HoldingReply, HoldingRequest
@@ -140,7 +140,7 @@ class Holdings:
             self._promised = {part: at for part, at in self._promised.items() if at > since}
             marks = (one.mark for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
-            PERMIT.write(self.repository, permit)  # which ends any other release
+            EVICTION_PERMIT.write(self.repository, permit)  # which ends any other release
             self._released = DroppableFiles(marks, digest, self._make_freshness_check(), permit)
             return self._released
 
@@ -273,10 +273,10 @@ class Holdings:
     def _end_release(self, files: Sequence[tuple[bytes, bytes]]) -> None:
         """End the running release, unless it certainly includes none of these files."""
         repository, released = self.repository, self._released
-        valid = PERMIT.read(repository)
+        valid = EVICTION_PERMIT.read(repository)
         is_others = valid != released.permit  # another process of this node began it
         if valid is not None and (is_others or any(released.has(*one) for one in files)):
-            PERMIT.remove(repository)
+            EVICTION_PERMIT.remove(repository)
 
 
 def _node_if_here(view: View, name: bytes) -> Node:

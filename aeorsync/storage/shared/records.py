@@ -20,7 +20,7 @@ from aeorsync.storage.store.base import (
     ANSWER_COST,
     BEFORE_ALL,
     MAX_ANSWERS,
-    PERMIT,
+    EVICTION_PERMIT,
     TOUCH_MS,
     UNREAD,
     Change,
@@ -414,9 +414,9 @@ def insert_nodes(db: Db, nodes: dict[bytes, bytes], seq: int) -> None:
 
 
 def is_permitted(db: Db, permit: bytes) -> bool:
-    """Return whether the `PERMIT` record equals ``permit``, and lock it until commit."""
+    """Return whether the `EVICTION_PERMIT` record equals ``permit``, and lock it until commit."""
     query = "SELECT value FROM notes WHERE space = %s AND name = %s FOR SHARE"
-    return db.execute(query, PERMIT.key, binary=True).fetchone() == (permit,)
+    return db.execute(query, EVICTION_PERMIT.key, binary=True).fetchone() == (permit,)
 
 
 def remove_garbage(

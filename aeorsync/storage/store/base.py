@@ -41,7 +41,7 @@ MAINTENANCE_NOTES = "care"
 """Namespace of the local records about maintenance: what is due, and when it last ran."""
 HAS_FUTURE_STAMPS = Note(MAINTENANCE_NOTES, "ahead", FLAG)
 """Local flag that versions with future stamps may exist."""
-PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
+EVICTION_PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
 content."""
 MISSING = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
@@ -329,7 +329,7 @@ class Store(Protocol):
         """Atomically remove these nodes and chunks from the index; durable on return.
 
         Chunks touched at or after ``before`` (milliseconds since the Unix epoch) are kept. Returns
-        False, and removes nothing, if ``permit`` is given and differs from the `PERMIT` record.
+        False, and removes nothing, if ``permit`` is given and differs from the `EVICTION_PERMIT` record.
         """
 
     def compact(

@@ -25,7 +25,7 @@ from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST,
-    PERMIT,
+    EVICTION_PERMIT,
     SHORT_MS,
     TOUCH_MS,
     UNREAD,
@@ -269,7 +269,7 @@ class EmbeddedStore(Records):
     ) -> bool:
         old = ((name, before) for name in chunks if self._unwritten.get(name, -1) < before)
         with self._database.transaction() as db:
-            if permit and PERMIT.read(self) != permit:
+            if permit and EVICTION_PERMIT.read(self) != permit:
                 return False
             with self._touched_lock:
                 touched = dict(self._touched)

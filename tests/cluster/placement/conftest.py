@@ -7,7 +7,7 @@ import pytest
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles
-from aeorsync.storage.store.base import PERMIT
+from aeorsync.storage.store.base import EVICTION_PERMIT
 from aeorsync.wire.holdings import HeldFile
 from tests.support.loops import call_test
 from tests.support.repositories import put
@@ -59,7 +59,7 @@ class Story:
     def has(self, released: DroppableFiles) -> bool:
         """Return whether a release by the writer is valid and includes the file."""
         is_valid = released.is_valid_for(self.writer.placement.digest)
-        is_permitted = PERMIT.read(self.writer.disk) == released.permit
+        is_permitted = EVICTION_PERMIT.read(self.writer.disk) == released.permit
         return released.has(self.key, self.content.hash) and is_valid and is_permitted
 
 

@@ -7,7 +7,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import PERMIT
+from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import held, sides
 from tests.support.clock import FakeClock
 from tests.support.keeping import Keeps
@@ -61,7 +61,7 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
 @pytest.mark.parametrize("how", ["another one began", "the placement changes"])
 def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, how: str) -> None:
     said = released(node, permit=b"this one")
-    PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
+    EVICTION_PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":
         node.placement = Keeps(digest="two")
     found = GarbageCollector(node, clock).run(released=said)

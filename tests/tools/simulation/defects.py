@@ -23,7 +23,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.maintenance import thinning
 from aeorsync.storage.snapshots import forks
-from aeorsync.storage.store.base import PERMIT
+from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.tools.simulation.small import _founded
 
 Defect = Callable[[], AbstractContextManager[Any]]
@@ -88,7 +88,7 @@ def _forgets_early(self: tombstones.TombstoneCollector) -> object:
 
 def _end_own_release(self: Holdings, files: Sequence[tuple[bytes, bytes]]) -> None:
     if any(self._released.has(*one) for one in files):
-        PERMIT.remove(self.repository)
+        EVICTION_PERMIT.remove(self.repository)
 
 
 async def _complete_at_once(*_: object) -> bool:
