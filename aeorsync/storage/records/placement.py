@@ -21,7 +21,7 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
-from aeorsync.storage.store.base import MISSING
+from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.notes import RAW, TEXT, Note
 from aeorsync.storage.tree.snapshot_records import key_of_path
 from aeorsync.storage.tree.views import is_system_key
@@ -59,7 +59,7 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self._missing_token = _MISSING_CONTENT.read(repository)
-        self.has_lost_packs = MISSING.read(repository) is not None  # see `ContentPlacement`
+        self.has_lost_packs = PACKS_MISSING_SINCE.read(repository) is not None  # see `ContentPlacement`
         if self.has_lost_packs:
             self.mark_content_missing()
         # The `digest` from when this node last had all its assigned content; empty if that was all
@@ -132,7 +132,7 @@ class Placement:
         concurrently.
         """
         if token is not None and token == self.missing_content_token:
-            MISSING.remove(self._repository)
+            PACKS_MISSING_SINCE.remove(self._repository)
             _MISSING_CONTENT.remove(self._repository)
             self._missing_token, self.has_lost_packs = None, False
 

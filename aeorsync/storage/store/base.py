@@ -44,7 +44,7 @@ HAS_FUTURE_STAMPS = Note(MAINTENANCE_NOTES, "ahead", FLAG)
 EVICTION_PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
 content."""
-MISSING = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
+PACKS_MISSING_SINCE = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
 """The local record of when a store was opened without some of its packs and may lack any chunk.
 
 It is removed once all chunks that files need are present again."""

@@ -32,7 +32,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk.durable import sync_folder
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.store.base import MISSING
+from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
 from aeorsync.storage.store.packs import Packs
@@ -175,7 +175,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
 
         all are present and not shorter   the index is valid (this costs one directory listing)
         one is missing or shorter         the index is compared with all packs. Chunks beyond the
-                                          end of a pack leave the index, and `MISSING` is set until
+                                          end of a pack leave the index, and `PACKS_MISSING_SINCE` is set until
                                           nothing is missing
         a missing pack has reappeared     its chunks are indexed again, even while the node runs
                                           (`returned_packs`). It may be partly copied, so it stays
@@ -201,7 +201,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
         lost = _drop_truncated_chunks(db, sizes)
         away |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
-            write_note(db, *MISSING.row(now_ms))
+            write_note(db, *PACKS_MISSING_SINCE.row(now_ms))
         write_note(db, *AWAY.row(away))
         write_note(db, *_SIZES.row(sizes))
     if lost:

@@ -23,7 +23,7 @@ from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.random_ids import is_store_used
-from aeorsync.storage.store.base import BEFORE_ALL, MISSING, UNREAD
+from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREAD
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (
     ARRIVED,
@@ -66,7 +66,7 @@ class Move:
         """
         if self._is_complete:
             return
-        if MISSING.read(self._source) is not None:
+        if PACKS_MISSING_SINCE.read(self._source) is not None:
             raise CorruptError(
                 "packs of the node were missing, so it was not moved; nothing was changed. "
                 "Mount their disk if necessary, start the node and wait until it is ready, "

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import origin
-from aeorsync.storage.store.base import MISSING
+from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.origin import CRASHED, DOUBT
 from tests.storage.stores import pack_files
 from tests.support.repositories import files, get, open_repository, put
@@ -63,7 +63,7 @@ def test_unclean_shutdown_raises_doubt_only_after_a_reboot(
 def names(folder: Path) -> set[str]:
     """Return the file contents of a node, checking that no pack is missing."""
     with opened(folder) as node:
-        assert MISSING.read(node) is None
+        assert PACKS_MISSING_SINCE.read(node) is None
         return {body.decode() for body in files(node).values()}
 
 
@@ -103,7 +103,7 @@ def test_packs_older_than_the_database_are_detected_as_missing_data(days: Path) 
         assert node.missing_chunks([chunk_id(b"/monday"), chunk_id(b"/tuesday")]) == {
             chunk_id(b"/tuesday")
         }
-        assert MISSING.read(node) is not None
+        assert PACKS_MISSING_SINCE.read(node) is not None
         assert node.placement.has_missing_content
         # New data is not written at the offsets of the missing bytes.
         put(node, "/meanwhile", b"meanwhile" * 100)
