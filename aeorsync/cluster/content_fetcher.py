@@ -38,7 +38,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import LOST, StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
@@ -201,7 +201,7 @@ class ContentFetcher:
         lacking = repository.chunk_source.filter_uncached(names)
         missing = repository.missing_chunks(lacking) if lacking else ()
         is_limited = repository.placement.is_limited
-        lost = LOST.all(repository) if missing and is_limited else {}
+        lost = LOST_CHUNKS.all(repository) if missing and is_limited else {}
         return {n: not is_limited or n.hex() in lost for n in lacking if n in missing}
 
     def _start_chunk_fetch(self, unrequested: Mapping[bytes, bool]) -> None:

@@ -16,7 +16,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import LOST
+from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose
 from tests.support.clock import FakeClock
@@ -89,7 +89,7 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
         assert ours.lost_chunks.list_to_fetch(10) == [NAME]
         async with beside(source(ours, peer).run()):
             await until(lambda: not ours.missing_chunks([NAME]))
-        assert (ours.lost_chunks.list_to_fetch(10), LOST.all(ours)) == ([], {})
+        assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
     with closing(open_repository(tmp_path)) as ours:
         assert files(ours) == {"/a": b"precious"}
 
@@ -121,7 +121,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
             await until(lambda: peer.count("/sync/chunks") >= 5)
         assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000
-        assert (ours.lost_chunks.list_to_fetch(10), LOST.all(ours)) == ([], {})
+        assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
 
 
 # Chunks stored on other nodes
@@ -193,7 +193,7 @@ async def test_damaged_borrowed_chunk_is_fetched_from_another_node(ours: Reposit
         with pytest.raises(LostChunkError):
             ours.plain_chunk(name)
         assert await borrower.fetch_chunks([name])
-    assert (ours.plain_chunk(name), LOST.all(ours)) == (BODIES[name], {})
+    assert (ours.plain_chunk(name), LOST_CHUNKS.all(ours)) == (BODIES[name], {})
 
 
 async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(

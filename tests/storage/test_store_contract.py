@@ -13,7 +13,7 @@ from aeorsync.errors import CorruptError, StaleError
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
     BEFORE_ALL,
-    LOST,
+    LOST_CHUNKS,
     EVICTION_PERMIT,
     TOUCH_MS,
     Change,
@@ -84,7 +84,7 @@ def test_chunk_stored_after_a_failed_read_is_not_quarantined(store: Store) -> No
     store.put_chunks([B])
     store.quarantine([A.id, B.id])
     assert has_all(store, A, B)
-    assert not LOST.all(store)
+    assert not LOST_CHUNKS.all(store)
 
 
 def test_chunks_are_listed_in_pages_by_id_and_by_location(

@@ -10,7 +10,7 @@ from aeorsync.storage.store.base import (
     ANSWER_COST,
     BACKUP_DAYS,
     EPOCHS,
-    LOST,
+    LOST_CHUNKS,
     MAX_ANSWERS,
     OLDEST,
     EVICTION_PERMIT,
@@ -112,7 +112,7 @@ class MemoryStore:
                 if any(map(is_sound, self.peek([name]))):
                     continue
                 self._chunks.pop(name, None)
-                self._notes.setdefault(LOST.space, {})[name.hex()] = b""
+                self._notes.setdefault(LOST_CHUNKS.space, {})[name.hex()] = b""
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         del following

@@ -21,7 +21,7 @@ from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
-from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, UNREAD, Store, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
 from aeorsync.storage.store.proven_time import ProvenTime
@@ -363,11 +363,11 @@ class LostChunks:
 
     def is_lost(self, name: bytes) -> bool:
         """Whether a chunk was held here and then found damaged or missing."""
-        return LOST.at(name.hex()).read(self._store) is not None
+        return LOST_CHUNKS.at(name.hex()).read(self._store) is not None
 
     def list_to_fetch(self, limit: int) -> list[bytes]:
         """Return up to ``limit`` chunks that are still to be fetched; clean up the list."""
-        notes = LOST.all(self._store)
+        notes = LOST_CHUNKS.all(self._store)
         if not notes:
             return []
         missing = self._store.missing({bytes.fromhex(name) for name in notes})
@@ -379,9 +379,9 @@ class LostChunks:
         for text, since in notes.items():
             name = bytes.fromhex(text)
             if not since:
-                LOST.at(text).write(self._store, now_ms)
+                LOST_CHUNKS.at(text).write(self._store, now_ms)
             if name not in missing or (since and now_ms - since > LOST_RETENTION_MS):
-                LOST.at(text).remove(self._store)
+                LOST_CHUNKS.at(text).remove(self._store)
                 UNREAD.at(text).remove(self._store)
             else:
                 found.append(name)

@@ -23,7 +23,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
-from aeorsync.storage.store.base import LOST, Store
+from aeorsync.storage.store.base import LOST_CHUNKS, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
 
@@ -170,7 +170,7 @@ class GarbageMarker:
                 except LostChunkError:
                     # If the manifest is absent, so are the chunks, unless the manifest was
                     # damaged.
-                    if LOST.at(name.hex()).read(self._store) is not None:
+                    if LOST_CHUNKS.at(name.hex()).read(self._store) is not None:
                         raise
                 else:
                     waiting.append((depth - 1, below))

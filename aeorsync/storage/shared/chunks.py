@@ -17,7 +17,7 @@ from aeorsync.storage.shared.pending import PACK_BYTES, IndexBatch, PendingChunk
 from aeorsync.storage.shared.records import SharedRecords, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    LOST,
+    LOST_CHUNKS,
     SHORT_MS,
     TOUCH_MS,
     UNREAD,
@@ -229,7 +229,7 @@ class SharedChunkStore(SharedRecords):
             for name, location in locations.items():
                 write_note(db, *_UNREAD.at(name.hex()).row(location))
             for name in (*locations, *lost):
-                write_note(db, LOST.space, name.hex(), b"")
+                write_note(db, LOST_CHUNKS.space, name.hex(), b"")
 
         self._postgres.write(work)
 

@@ -48,7 +48,7 @@ PACKS_MISSING_SINCE = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
 """The local record of when a store was opened without some of its packs and may lack any chunk.
 
 It is removed once all chunks that files need are present again."""
-LOST = Notes("lost chunks", DECIMAL)
+LOST_CHUNKS = Notes("lost chunks", DECIMAL)
 """The local records that name damaged chunks; see `storage.content.files`."""
 UNREAD = Notes("unread chunks", RAW)
 """The local records with the pack positions of chunks that could not be read intact."""
@@ -283,7 +283,7 @@ class Store(Protocol):
         """Remove damaged chunks from the index, so that intact copies can replace them.
 
         Intact chunks remain, because they may have been uploaded since they were found missing.
-        Each other chunk gets an empty `LOST` record, named by its id in hex. Durable on return.
+        Each other chunk gets an empty `LOST_CHUNKS` record, named by its id in hex. Durable on return.
         """
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:

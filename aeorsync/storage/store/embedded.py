@@ -24,7 +24,7 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    LOST,
+    LOST_CHUNKS,
     EVICTION_PERMIT,
     SHORT_MS,
     TOUCH_MS,
@@ -232,7 +232,7 @@ class EmbeddedStore(Records):
             for name, at in places.items():
                 write_note(db, UNREAD.space, name.hex(), msgspec.msgpack.encode(at))
             for name in (*places, *absent):
-                write_note(db, LOST.space, name.hex(), b"")
+                write_note(db, LOST_CHUNKS.space, name.hex(), b"")
 
     def removal_blocker(self) -> str | None:
         return None if is_garbage(self._packs.place()) else _AWAY

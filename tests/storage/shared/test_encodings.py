@@ -13,7 +13,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import LOST
+from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import Move
 from tests.storage.shared.places import Place
@@ -45,7 +45,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         move = Move(source, target)
         move.copy("there")
         move.finish()
-        assert (target.notes("links"), lost.hex() in LOST.all(target)) == (notes, True)
+        assert (target.notes("links"), lost.hex() in LOST_CHUNKS.all(target)) == (notes, True)
     with closing(open_repository(tmp_path, 9, WALL)) as node:
         assert files(node) == {"/Übung/Größe.txt": "naïve ☾".encode()}
 

@@ -13,7 +13,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.store import packs
-from aeorsync.storage.store.base import LOST, CompactionResult, StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, CompactionResult, StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
@@ -111,7 +111,7 @@ def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> 
     flip(pack, IN_THE_FIRST)
     assert compact(store).damaged == (first,)
     assert store.missing(ids(KEPT)) == {first}
-    assert LOST.all(store).keys() == {first.hex()}, "peers are asked for it"
+    assert LOST_CHUNKS.all(store).keys() == {first.hex()}, "peers are asked for it"
     flip(pack, IN_THE_FIRST)
     assert store.retry_quarantined([first]) == {first}, "the disk may have failed for a moment"
 
@@ -158,7 +158,7 @@ def test_chunk_moved_during_a_lookup_is_still_reported_as_present(
     drop(store)
     store._packs.gone = late
     assert ask(store, ids(KEPT)) == set()
-    assert (has_all(store, *KEPT), LOST.all(store)) == (True, {})
+    assert (has_all(store, *KEPT), LOST_CHUNKS.all(store)) == (True, {})
 
 
 def test_a_compaction_that_is_stopped_leaves_everything_readable(store: EmbeddedStore) -> None:

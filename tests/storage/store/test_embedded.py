@@ -16,7 +16,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.store import embedded, packs
-from aeorsync.storage.store.base import LOST, TOUCH_MS, StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, TOUCH_MS, StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
@@ -160,7 +160,7 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
                 call([A.id])
         assert "mounted" in store.removal_blocker()
         mount(tmp_path)
-        assert (has_all(store, A), LOST.all(store), store.removal_blocker()) == (True, {}, None)
+        assert (has_all(store, A), LOST_CHUNKS.all(store), store.removal_blocker()) == (True, {}, None)
 
 
 def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
