@@ -21,7 +21,7 @@ from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
-from aeorsync.storage.store.base import LOST_CHUNKS, UNREAD, Store, StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, UNREADABLE_CHUNKS, Store, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
 from aeorsync.storage.store.proven_time import ProvenTime
@@ -382,7 +382,7 @@ class LostChunks:
                 LOST_CHUNKS.at(text).write(self._store, now_ms)
             if name not in missing or (since and now_ms - since > LOST_RETENTION_MS):
                 LOST_CHUNKS.at(text).remove(self._store)
-                UNREAD.at(text).remove(self._store)
+                UNREADABLE_CHUNKS.at(text).remove(self._store)
             else:
                 found.append(name)
         return found[:limit]

@@ -60,7 +60,7 @@ from aeorsync.storage.store.base import (
     MAINTENANCE_NOTES,
     SHORT_MS,
     TOUCH_MS,
-    UNREAD,
+    UNREADABLE_CHUNKS,
     ChunkRow,
     Commit,
     CompactionResult,
@@ -274,7 +274,7 @@ class _CollectionRun:
         self.progress("compacting", 0, 0)
         packs = self._compact()
         self._held_back = self._held_back or packs.held_back
-        if not self.criteria.garbage and UNREAD.all(self._store):
+        if not self.criteria.garbage and UNREADABLE_CHUNKS.all(self._store):
             self._held_back = self._held_back or _UNREADABLE_PACK
         self.repository.run_sweep(self._trim_feed).result()
         return self._report(packs, chunks, size, nodes)

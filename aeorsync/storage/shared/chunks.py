@@ -20,7 +20,7 @@ from aeorsync.storage.store.base import (
     LOST_CHUNKS,
     SHORT_MS,
     TOUCH_MS,
-    UNREAD,
+    UNREADABLE_CHUNKS,
     ChunkRange,
     CompactionResult,
     Head,
@@ -31,7 +31,7 @@ from aeorsync.storage.store.notes import Notes, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
 _SMALL_WRITE_BYTES: Final = 64 << 10
-_UNREAD: Final = Notes(UNREAD.space, msgpack_encoding(Location))
+_UNREAD: Final = Notes(UNREADABLE_CHUNKS.space, msgpack_encoding(Location))
 _SELECT_LOCATIONS: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"

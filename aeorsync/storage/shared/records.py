@@ -22,7 +22,7 @@ from aeorsync.storage.store.base import (
     MAX_ANSWERS,
     EVICTION_PERMIT,
     TOUCH_MS,
-    UNREAD,
+    UNREADABLE_CHUNKS,
     Change,
     ChunkPosition,
     ChunkRow,
@@ -256,7 +256,7 @@ class MovableRecords:
     def metadata(self) -> Metadata:
         """See `Movable`."""
         rows = self._postgres.rows
-        notes = rows("SELECT space, name, value FROM notes WHERE space <> %s", (UNREAD.space,))
+        notes = rows("SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,))
         return Metadata(
             self.head(),
             rows("SELECT epoch, seq FROM epochs ORDER BY number"),

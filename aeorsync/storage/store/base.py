@@ -50,7 +50,7 @@ PACKS_MISSING_SINCE = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
 It is removed once all chunks that files need are present again."""
 LOST_CHUNKS = Notes("lost chunks", DECIMAL)
 """The local records that name damaged chunks; see `storage.content.files`."""
-UNREAD = Notes("unread chunks", RAW)
+UNREADABLE_CHUNKS = Notes("unread chunks", RAW)
 """The local records with the pack positions of chunks that could not be read intact."""
 SHORT_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""

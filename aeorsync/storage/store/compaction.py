@@ -28,7 +28,7 @@ import msgspec
 
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.store.base import UNREAD, CompactionResult, StoredChunk
+from aeorsync.storage.store.base import UNREADABLE_CHUNKS, CompactionResult, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
@@ -222,7 +222,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     appended anything.
     """
     ends: dict[int, int] = dict(rows(_ENDS))
-    for (value,) in rows(_UNREAD, (UNREAD.space,)):
+    for (value,) in rows(_UNREAD, (UNREADABLE_CHUNKS.space,)):
         # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):

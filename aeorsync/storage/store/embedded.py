@@ -28,7 +28,7 @@ from aeorsync.storage.store.base import (
     EVICTION_PERMIT,
     SHORT_MS,
     TOUCH_MS,
-    UNREAD,
+    UNREADABLE_CHUNKS,
     ChunkRange,
     Commit,
     CompactionResult,
@@ -199,7 +199,7 @@ class EmbeddedStore(Records):
 
     def _spared_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
-        unread = {_location(place).pack for place in UNREAD.all(self).values()}
+        unread = {_location(place).pack for place in UNREADABLE_CHUNKS.all(self).values()}
         return unread | origin.returned_packs(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
@@ -230,7 +230,7 @@ class EmbeddedStore(Records):
                 ((name, at.pack, at.at) for name, at in places.items()),
             )
             for name, at in places.items():
-                write_note(db, UNREAD.space, name.hex(), msgspec.msgpack.encode(at))
+                write_note(db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at))
             for name in (*places, *absent):
                 write_note(db, LOST_CHUNKS.space, name.hex(), b"")
 
@@ -312,7 +312,7 @@ class EmbeddedStore(Records):
 
     @may_use_reserve
     def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
-        notes = UNREAD.all(self)
+        notes = UNREADABLE_CHUNKS.all(self)
         places = {
             name: _location(notes[name.hex()])
             for name in self.missing({name for name in ids if name.hex() in notes})

@@ -37,7 +37,7 @@ from aeorsync.storage.store.base import (
     EPOCHS,
     MAX_ANSWERS,
     OLDEST,
-    UNREAD,
+    UNREADABLE_CHUNKS,
     Change,
     ChunkPosition,
     ChunkRow,
@@ -174,7 +174,7 @@ class Records:
             {
                 (space, name): check_note(space, name, value, kept)
                 for space, name, value, kept in rows("SELECT space, name, value, sum FROM notes")
-                if space not in {UNREAD.space, "packs"} and (space, name) not in _INTERNAL_NOTES
+                if space not in {UNREADABLE_CHUNKS.space, "packs"} and (space, name) not in _INTERNAL_NOTES
             },
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )

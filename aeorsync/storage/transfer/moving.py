@@ -23,7 +23,7 @@ from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.random_ids import is_store_used
-from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREAD
+from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREADABLE_CHUNKS
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (
     ARRIVED,
@@ -76,7 +76,7 @@ class Move:
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
         self._target.disk_space.require(size)
         # The disk failure may have been temporary.
-        self._source.retry_quarantined({bytes.fromhex(name) for name in UNREAD.all(self._source)})
+        self._source.retry_quarantined({bytes.fromhex(name) for name in UNREADABLE_CHUNKS.all(self._source)})
         damaged = self._copy_chunks(progress) + self._copy_nodes(progress)
         if damaged:
             raise CorruptError(
