@@ -14,7 +14,7 @@ from aeorsync.storage.store.base import (
     MAX_ANSWERS,
     OLDEST,
     EVICTION_PERMIT,
-    SHORT_MS,
+    FULL_DISK_GRACE_MS,
     Change,
     ChunkPosition,
     ChunkRange,
@@ -91,7 +91,7 @@ class MemoryStore:
 
     def release_chunks(self, ids: Collection[bytes]) -> None:
         with self._lock:
-            self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
+            self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - FULL_DISK_GRACE_MS - 1))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
         return {name: self._chunks[name].size for name in ids if name in self._chunks}

@@ -6,7 +6,7 @@ The following data is in use:
   and the files that can be undeleted;
 - everything in the trees of snapshots and the base trees of forks;
 - everything that an open view can read;
-- chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is `SHORT_MS`,
+- chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is `FULL_DISK_GRACE_MS`,
   the time that a client may need to commit an upload.
 
 The content of replaced versions is evicted if it takes too much disk space
@@ -58,7 +58,7 @@ from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     MAINTENANCE_NOTES,
-    SHORT_MS,
+    FULL_DISK_GRACE_MS,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRow,
@@ -160,7 +160,7 @@ class GarbageCollector:
             if disk_space.is_short or (deleted and not is_limited):
                 # Uploads that began before this process started cannot still be in progress.
                 ran_ms = int((self._wall.monotonic() - self._created_s) * 1000)
-                before = now_ms - min(SHORT_MS, ran_ms)
+                before = now_ms - min(FULL_DISK_GRACE_MS, ran_ms)
             since = NEVER_MS if deleted else 0
             if deleted and is_limited:
                 # A file may have moved to a path that other nodes store but have not fetched yet.

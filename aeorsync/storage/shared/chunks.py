@@ -18,7 +18,7 @@ from aeorsync.storage.shared.records import SharedRecords, write_chunks, write_n
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST_CHUNKS,
-    SHORT_MS,
+    FULL_DISK_GRACE_MS,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRange,
@@ -153,7 +153,7 @@ class SharedChunkStore(SharedRecords):
 
     def release_chunks(self, ids: Collection[bytes]) -> None:
         """See the contract."""
-        self._touch(list(ids), self._wall.now_ms() - SHORT_MS - 1)
+        self._touch(list(ids), self._wall.now_ms() - FULL_DISK_GRACE_MS - 1)
 
     def _touch(self, ids: list[bytes], at_ms: int) -> None:
         query = "UPDATE chunks SET touched = %s WHERE id = ANY(%b::bytea[])"

@@ -52,7 +52,7 @@ LOST_CHUNKS = Notes("lost chunks", DECIMAL)
 """The local records that name damaged chunks; see `storage.content.files`."""
 UNREADABLE_CHUNKS = Notes("unread chunks", RAW)
 """The local records with the pack positions of chunks that could not be read intact."""
-SHORT_MS = 15 * 60_000
+FULL_DISK_GRACE_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""
 MAX_ANSWERS = 64 << 20
 """Maximum bytes of stored responses (`Commit.responses`). The oldest are removed first."""

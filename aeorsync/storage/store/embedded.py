@@ -26,7 +26,7 @@ from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST_CHUNKS,
     EVICTION_PERMIT,
-    SHORT_MS,
+    FULL_DISK_GRACE_MS,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRange,
@@ -169,7 +169,7 @@ class EmbeddedStore(Records):
         self.disk_space.is_pressed = True
         with self._touched_lock:
             # Just too old for garbage collection to spare, but too recent for `touch` to update.
-            self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
+            self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - FULL_DISK_GRACE_MS - 1))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
         return {name: at.size for name, at in self._locate(ids).items()}

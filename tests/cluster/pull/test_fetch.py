@@ -11,7 +11,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes.operations import rename
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import SHORT_MS, StoredChunk
+from aeorsync.storage.store.base import FULL_DISK_GRACE_MS, StoredChunk
 from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
@@ -162,7 +162,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
     assert report.space_needed > 0
     assert ours.store.disk_space.is_pressed
     wall = FakeClock()
-    wall.now += SHORT_MS
+    wall.now += FULL_DISK_GRACE_MS
     assert GarbageCollector(ours, wall).run().chunk_bytes > MIB
     ours.store.disk_space = SmallRoom(20 * MIB)
     assert not cycle(ours, peer).is_partial
