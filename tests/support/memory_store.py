@@ -11,7 +11,7 @@ from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     EPOCHS,
     LOST_CHUNKS,
-    MAX_ANSWERS,
+    MAX_RESPONSE_BYTES,
     OLDEST,
     EVICTION_PERMIT,
     FULL_DISK_GRACE_MS,
@@ -197,7 +197,7 @@ class MemoryStore:
             for name, answer in commit.responses.items():
                 self._answers.pop(name, None)
                 self._answers[name] = answer
-            while sum(ANSWER_COST + len(one) for one in self._answers.values()) > MAX_ANSWERS:
+            while sum(ANSWER_COST + len(one) for one in self._answers.values()) > MAX_RESPONSE_BYTES:
                 del self._answers[next(iter(self._answers))]
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation

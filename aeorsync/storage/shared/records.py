@@ -19,7 +19,7 @@ from aeorsync.storage.shared.pending import IndexBatch
 from aeorsync.storage.store.base import (
     ANSWER_COST,
     BEFORE_ALL,
-    MAX_ANSWERS,
+    MAX_RESPONSE_BYTES,
     EVICTION_PERMIT,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
@@ -398,7 +398,7 @@ def write_commit(db: Db, commit: Commit) -> None:
         db.execute(_ANSWERS, (ends, list(commit.responses), values))
         db.execute(
             "DELETE FROM answers WHERE number <= (SELECT max(number) FROM answers) - %s",
-            (MAX_ANSWERS,),
+            (MAX_RESPONSE_BYTES,),
         )
 
 

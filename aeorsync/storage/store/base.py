@@ -54,7 +54,7 @@ UNREADABLE_CHUNKS = Notes("unread chunks", RAW)
 """The local records with the pack positions of chunks that could not be read intact."""
 FULL_DISK_GRACE_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""
-MAX_ANSWERS = 64 << 20
+MAX_RESPONSE_BYTES = 64 << 20
 """Maximum bytes of stored responses (`Commit.responses`). The oldest are removed first."""
 BACKUP_DAYS = 7
 """How long a shared store keeps removed chunks in its bucket, for backups of its database."""
@@ -396,7 +396,7 @@ class Store(Protocol):
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the responses that commits stored under these names.
 
-        A response is evicted once more than `MAX_ANSWERS` bytes of newer responses have been
+        A response is evicted once more than `MAX_RESPONSE_BYTES` bytes of newer responses have been
         stored.
         """
 

@@ -35,7 +35,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import (
     ANSWER_COST,
     EPOCHS,
-    MAX_ANSWERS,
+    MAX_RESPONSE_BYTES,
     OLDEST,
     UNREADABLE_CHUNKS,
     Change,
@@ -324,7 +324,7 @@ def write_head(db: sqlite3.Connection, head: Head) -> None:
 
 
 def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
-    """Add stored responses, and remove the oldest beyond `MAX_ANSWERS` bytes.
+    """Add stored responses, and remove the oldest beyond `MAX_RESPONSE_BYTES` bytes.
 
     The number of a response is the cumulative size of all responses up to and including it. Its
     difference from the newest number is therefore the number of bytes stored after it.
@@ -337,7 +337,7 @@ def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
         db.execute(
             "REPLACE INTO answers (number, name, value) VALUES (?, ?, ?)", (end, name, value)
         )
-    db.execute("DELETE FROM answers WHERE number <= ?", (end - MAX_ANSWERS,))
+    db.execute("DELETE FROM answers WHERE number <= ?", (end - MAX_RESPONSE_BYTES,))
 
 
 def _trim_feed(db: sqlite3.Connection, upto: int) -> None:
