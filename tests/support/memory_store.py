@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from aeorsync.errors import CorruptError, StaleError
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store.base import (
-    ANSWER_COST,
+    RESPONSE_OVERHEAD,
     BACKUP_DAYS,
     EPOCHS,
     LOST_CHUNKS,
@@ -197,7 +197,7 @@ class MemoryStore:
             for name, answer in commit.responses.items():
                 self._answers.pop(name, None)
                 self._answers[name] = answer
-            while sum(ANSWER_COST + len(one) for one in self._answers.values()) > MAX_RESPONSE_BYTES:
+            while sum(RESPONSE_OVERHEAD + len(one) for one in self._answers.values()) > MAX_RESPONSE_BYTES:
                 del self._answers[next(iter(self._answers))]
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation

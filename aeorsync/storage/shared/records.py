@@ -17,7 +17,7 @@ from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.shared.pending import IndexBatch
 from aeorsync.storage.store.base import (
-    ANSWER_COST,
+    RESPONSE_OVERHEAD,
     BEFORE_ALL,
     MAX_RESPONSE_BYTES,
     EVICTION_PERMIT,
@@ -394,7 +394,7 @@ def write_commit(db: Db, commit: Commit) -> None:
             db.execute(_MARK if is_conflict else _UNMARK, (keys,))
     if commit.responses:
         values = list(commit.responses.values())
-        ends = list(accumulate(ANSWER_COST + len(value) for value in values))
+        ends = list(accumulate(RESPONSE_OVERHEAD + len(value) for value in values))
         db.execute(_ANSWERS, (ends, list(commit.responses), values))
         db.execute(
             "DELETE FROM answers WHERE number <= (SELECT max(number) FROM answers) - %s",

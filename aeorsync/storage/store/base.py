@@ -58,7 +58,7 @@ MAX_RESPONSE_BYTES = 64 << 20
 """Maximum bytes of stored responses (`Commit.responses`). The oldest are removed first."""
 BACKUP_DAYS = 7
 """How long a shared store keeps removed chunks in its bucket, for backups of its database."""
-ANSWER_COST = 128
+RESPONSE_OVERHEAD = 128
 """Overhead in bytes that is counted for each stored response."""
 TOUCH_MS = 12 * 3_600_000
 """A chunk touched within this time is not touched again, which saves writes."""

@@ -33,7 +33,7 @@ import msgspec
 
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import (
-    ANSWER_COST,
+    RESPONSE_OVERHEAD,
     EPOCHS,
     MAX_RESPONSE_BYTES,
     OLDEST,
@@ -333,7 +333,7 @@ def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
         return
     (end,) = db.execute("SELECT coalesce(max(number), 0) FROM answers").fetchone()
     for name, value in answers.items():
-        end += ANSWER_COST + len(value)
+        end += RESPONSE_OVERHEAD + len(value)
         db.execute(
             "REPLACE INTO answers (number, name, value) VALUES (?, ?, ?)", (end, name, value)
         )
