@@ -22,7 +22,7 @@ from aeorsync.storage.store.base import (
     Commit,
     CompactionResult,
     Head,
-    Pins,
+    ViewPins,
     StoredChunk,
     StoreSizes,
     begin_epoch,
@@ -42,7 +42,7 @@ class MemoryStore:
 
     def __init__(self, head: Head, wall: WallClock | None = None) -> None:
         self.disk_space = StorageSpace()
-        self.pins = Pins()
+        self.pins = ViewPins()
         self._lock = threading.Lock()
         self._head = head
         self.own_incarnation: int | None = None

@@ -58,7 +58,7 @@ from aeorsync.storage.store.base import (
     MAX_EPOCHS,
     Commit,
     Head,
-    Pins,
+    ViewPins,
     StoredChunk,
     new_epoch,
 )
@@ -413,7 +413,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._closed()
 
 
-class SharedPins(Pins):
+class SharedPins(ViewPins):
     """This process's open views, and the tree nodes retained for any process's views."""
 
     def __init__(self, waiting: Callable[[], list[bytes]]) -> None:
@@ -421,5 +421,5 @@ class SharedPins(Pins):
         self._waiting = waiting
 
     def dropped_nodes(self) -> list[bytes]:
-        """See `Pins`."""
+        """See `ViewPins`."""
         return self._waiting()

@@ -206,7 +206,7 @@ class Store(Protocol):
         """The free disk space available for new files."""
 
     @property
-    def pins(self) -> "Pins":
+    def pins(self) -> "ViewPins":
         """The open views, whose tree nodes must be retained."""
 
     def head(self) -> Head:
@@ -423,7 +423,7 @@ class Store(Protocol):
         """Flush and close all files; no method may be called afterwards."""
 
 
-class Pins:
+class ViewPins:
     """Counts the readers of each head of a store. Thread-safe.
 
     Nodes that a commit replaced are removed by a later commit, once no reader has a head that

@@ -33,7 +33,7 @@ from aeorsync.storage.store.base import (
     Commit,
     CompactionResult,
     Head,
-    Pins,
+    ViewPins,
     StoredChunk,
 )
 from aeorsync.storage.store.compaction import (
@@ -84,7 +84,7 @@ class EmbeddedStore(Records):
         self._wall = wall or SystemClock()
         self._folder = folder
         self._file = folder / "meta.sqlite3"
-        self.pins = Pins()
+        self.pins = ViewPins()
         self.own_incarnation: int | None = None
         with ExitStack() as undo:
             self._lock = FolderLock(folder)
