@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
 from aeorsync.storage.store.base import LOST_CHUNKS, UNREADABLE_CHUNKS, Store, StoredChunk
-from aeorsync.storage.store.batches import by_size
+from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
 from aeorsync.storage.store.proven_time import ProvenTime
 
@@ -274,7 +274,7 @@ class FileReader:
         self, content: Content, start: int, end: int, batch_bytes: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
         """Return the references to a file range, in batches of about ``batch_bytes``."""
-        return by_size(
+        return batch_by_size(
             data_references(content, self.manifest_piece, start, end), itemgetter(2), batch_bytes
         )
 

@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import UNREADABLE_CHUNKS, CompactionResult, StoredChunk
-from aeorsync.storage.store.batches import by_size
+from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, refused
@@ -96,7 +96,7 @@ class Compaction:
             if not _is_due(sizes[number], live, garbage):
                 continue
             bad, step = list[bytes](), self.disk_space.step()
-            for batch in by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
+            for batch in batch_by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
                 bad += self._move(batch)
                 if self.disk_space.is_short and not bad:
                     self._truncate(number)

@@ -32,7 +32,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import start_writeback, sync_file, sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
-from aeorsync.storage.store.batches import by_size
+from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.disk_space import DiskSpace, is_full, refused
 
@@ -389,7 +389,7 @@ def runs(places: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Locatio
 
 def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
     """Write all buffers at an offset, in several calls if needed."""
-    for batch in by_size(buffers, len, _MAX_WRITE_BYTES, _IOVECS):
+    for batch in batch_by_size(buffers, len, _MAX_WRITE_BYTES, _IOVECS):
         total, written = sum(map(len, batch)), os.pwritev(handle, batch, at)
         if written != total:
             rest = memoryview(b"".join(batch))[written:]
@@ -535,7 +535,7 @@ class Pending:
         self._packs.seal(before)
         moved: dict[bytes, Location] = {}
         try:
-            for chunks in by_size(self._read_back(), lambda one: len(one.data), _BATCH_BYTES):
+            for chunks in batch_by_size(self._read_back(), lambda one: len(one.data), _BATCH_BYTES):
                 places = self._packs.append(chunks)
                 moved.update((c.id, at) for c, at in zip(chunks, places, strict=True))
             self._packs.sync()
