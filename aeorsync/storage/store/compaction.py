@@ -39,7 +39,7 @@ from aeorsync.storage.store.tables import write_end
 
 _PAGE = 1 << 16
 
-Places = dict[bytes, Location]
+Locations = dict[bytes, Location]
 
 
 _log = get_logger(__name__)
@@ -56,7 +56,7 @@ class Compaction:
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
     disk_space: DiskSpace
-    quarantine: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
+    quarantine: Callable[[Locations], None]  # quarantines unreadable chunks, if their disk is still there
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
 
@@ -128,7 +128,7 @@ class Compaction:
     def _move(self, batch: list[tuple[bytes, Location]]) -> list[bytes]:
         """Copy chunks to the newest pack; return the ids of damaged ones."""
         good: list[tuple[StoredChunk, Location]] = []
-        bad: Places = {}
+        bad: Locations = {}
         for name, location in batch:
             try:
                 chunk = self.packs.read(name, location)
