@@ -196,12 +196,12 @@ def find_records(packs: Packs, wanted: set[bytes]) -> dict[bytes, Location]:
         # No records can be found after an unreadable header.
         with suppress(OSError):
             for name, location in packs.records(number):
-                if name in wanted and name not in found and is_whole(packs, name, location):
+                if name in wanted and name not in found and is_chunk_intact(packs, name, location):
                     found[name] = location
     return found
 
 
-def is_whole(packs: Packs, name: bytes, location: Location) -> bool:
+def is_chunk_intact(packs: Packs, name: bytes, location: Location) -> bool:
     """Whether an intact copy of a chunk can be read at a location."""
     try:
         return is_sound(packs.read(name, location))

@@ -41,7 +41,7 @@ from aeorsync.storage.store.compaction import (
     cut_tails,
     cut_tails_offline,
     find_records,
-    is_whole,
+    is_chunk_intact,
 )
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
@@ -318,7 +318,7 @@ class EmbeddedStore(Records):
             for name in self.missing({name for name in ids if name.hex() in notes})
         }
         return self._index_locations(
-            {n: at for n, at in places.items() if is_whole(self._packs, n, at)}
+            {n: at for n, at in places.items() if is_chunk_intact(self._packs, n, at)}
         )
 
     @may_use_reserve
