@@ -63,7 +63,7 @@ class Compaction:
     def estimate(self, garbage: float) -> CompactionResult:
         """Return what a run would do now."""
         sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
-        due = [number for number in sizes if _is_due(sizes[number], used.get(number, 0), garbage)]
+        due = [number for number in sizes if _needs_rewrite(sizes[number], used.get(number, 0), garbage)]
         return CompactionResult(
             packs=len(due),
             moved_bytes=sum(used.get(number, 0) for number in due),
@@ -74,7 +74,7 @@ class Compaction:
         """Seal the newest pack if it has enough garbage to be rewritten."""
         number = self.packs.newest
         size = self.packs.sizes().get(number)
-        if size is not None and _is_due(size, self._used_bytes_by_pack().get(number, 0), garbage):
+        if size is not None and _needs_rewrite(size, self._used_bytes_by_pack().get(number, 0), garbage):
             self.packs.seal(number)
 
     def run(
@@ -93,7 +93,7 @@ class Compaction:
             live = used.get(number, 0)
             if not should_continue():
                 break
-            if not _is_due(sizes[number], live, garbage):
+            if not _needs_rewrite(sizes[number], live, garbage):
                 continue
             bad, step = list[bytes](), self.disk_space.step()
             for batch in batch_by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
@@ -209,7 +209,7 @@ def is_chunk_intact(packs: Packs, name: bytes, location: Location) -> bool:
         return False
 
 
-def _is_due(size: int, used: int, garbage: float) -> bool:
+def _needs_rewrite(size: int, used: int, garbage: float) -> bool:
     records = size - len(MAGIC)
     return records > used and records - used >= garbage * records
 
