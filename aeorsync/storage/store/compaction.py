@@ -13,7 +13,7 @@ reclaim more. A crash between two steps leaves the old pack and some unused byte
 run reclaims. A pack with a damaged chunk remains until the chunk is repaired, because the disk
 failure may be temporary.
 
-If the disk is too full for a node to start, `cut_tails` frees space.
+If the disk is too full for a node to start, `truncate_uncommitted` frees space.
 """
 
 import sqlite3
@@ -214,7 +214,7 @@ def _needs_rewrite(size: int, used: int, garbage: float) -> bool:
     return records > used and records - used >= garbage * records
 
 
-def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
+def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     """Truncate each pack after its last indexed chunk, and return the bytes freed.
 
     Nothing refers to data that earlier processes appended but never committed. Removing it gives
@@ -237,13 +237,13 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
 
 
 def cut_tails_offline(folder: Path) -> int:
-    """Like `cut_tails`, for a data folder whose database cannot be opened normally."""
+    """Like `truncate_uncommitted`, for a data folder whose database cannot be opened normally."""
     path = (folder / "meta.sqlite3").absolute().as_uri()
     try:
         with closing(sqlite3.connect(f"{path}?mode=rw", uri=True)) as database:
             # Otherwise SQLite would need space for the shared-memory file of its log.
             database.execute("PRAGMA locking_mode=EXCLUSIVE")
             packs = Packs(folder / "packs", 0, 0)
-            return cut_tails(packs, lambda *query: database.execute(*query).fetchall())
+            return truncate_uncommitted(packs, lambda *query: database.execute(*query).fetchall())
     except (sqlite3.Error, msgspec.MsgspecError, OSError):
         return 0  # opening the store reports the problem

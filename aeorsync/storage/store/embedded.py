@@ -38,7 +38,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.compaction import (
     Compaction,
-    cut_tails,
+    truncate_uncommitted,
     cut_tails_offline,
     find_records,
     is_chunk_intact,
@@ -96,7 +96,7 @@ class EmbeddedStore(Records):
             undo.callback(self._database.close)
             self.disk_space.relief = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
-            self.disk_space.last = partial(cut_tails, self._packs, self._database.rows)
+            self.disk_space.last = partial(truncate_uncommitted, self._packs, self._database.rows)
             self._head = self.disk_space.lend(lambda: self._read_head(first_head))
             self.disk_space.lend(self._reconcile_packs)
             self.disk_space.lend(lambda: origin.begin(self, folder))
