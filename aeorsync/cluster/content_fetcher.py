@@ -230,7 +230,9 @@ class ContentFetcher:
         try:
             if kept:
                 store = self._repository.store
-                self._finish_pending_chunks(await blocking.run(store.retry_quarantined, kept), waiting)
+                self._finish_pending_chunks(
+                    await blocking.run(store.retry_quarantined, kept), waiting
+                )
             remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last_sender))
             progress_at = now()
             while waiting:

@@ -273,7 +273,9 @@ def test_a_disk_that_cannot_be_read_for_a_while_loses_nothing(
         for path in bodies:
             with pytest.raises(CorruptError):
                 get(repository, path)
-        assert repository.store.retry_quarantined(repository.lost_chunks.list_to_fetch(100)) == set()
+        assert (
+            repository.store.retry_quarantined(repository.lost_chunks.list_to_fetch(100)) == set()
+        )
         repository.store.compact(0.01, lambda: True)
     lost = repository.lost_chunks.list_to_fetch(100)
     assert len(lost) == 8

@@ -13,8 +13,8 @@ from aeorsync.errors import CorruptError, StaleError
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
     BEFORE_ALL,
-    LOST_CHUNKS,
     EVICTION_PERMIT,
+    LOST_CHUNKS,
     TOUCH_MS,
     Change,
     Commit,

@@ -7,14 +7,14 @@ from contextlib import AbstractContextManager, nullcontext
 from aeorsync.errors import CorruptError, StaleError
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store.base import (
-    RESPONSE_OVERHEAD,
     BACKUP_DAYS,
     EPOCHS,
+    EVICTION_PERMIT,
+    FULL_DISK_GRACE_MS,
     LOST_CHUNKS,
     MAX_RESPONSE_BYTES,
     OLDEST,
-    EVICTION_PERMIT,
-    FULL_DISK_GRACE_MS,
+    RESPONSE_OVERHEAD,
     Change,
     ChunkPosition,
     ChunkRange,
@@ -22,9 +22,9 @@ from aeorsync.storage.store.base import (
     Commit,
     CompactionResult,
     Head,
-    ViewPins,
     StoredChunk,
     StoreSizes,
+    ViewPins,
     begin_epoch,
     known_epochs,
 )
@@ -197,7 +197,10 @@ class MemoryStore:
             for name, answer in commit.responses.items():
                 self._answers.pop(name, None)
                 self._answers[name] = answer
-            while sum(RESPONSE_OVERHEAD + len(one) for one in self._answers.values()) > MAX_RESPONSE_BYTES:
+            while (
+                sum(RESPONSE_OVERHEAD + len(one) for one in self._answers.values())
+                > MAX_RESPONSE_BYTES
+            ):
                 del self._answers[next(iter(self._answers))]
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation

@@ -29,8 +29,8 @@ from aeorsync.storage.snapshots.snapshots import (
     Snapshot,
     find_record,
     forks,
-    retained_roots,
     not_replicated_error,
+    retained_roots,
     snapshots,
 )
 
@@ -134,7 +134,10 @@ def _unmask_root(node: Node, text: str, positions: FeedPositions) -> bytes:
 
     See `FeedPositions.mask_root`.
     """
-    kept = [*(one.trees[0] for one in snapshots(node.repository)), *retained_roots(node.repository)]
+    kept = [
+        *(one.trees[0] for one in snapshots(node.repository)),
+        *retained_roots(node.repository),
+    ]
     for root in (node.repository.head.root, *kept):
         if positions.mask_root(root.hex()) == text:
             return root

@@ -6,7 +6,8 @@ The following data is in use:
   and the files that can be undeleted;
 - everything in the trees of snapshots and the base trees of forks;
 - everything that an open view can read;
-- chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is `FULL_DISK_GRACE_MS`,
+- chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is
+`FULL_DISK_GRACE_MS`,
   the time that a client may need to commit an upload.
 
 The content of replaced versions is evicted if it takes too much disk space
@@ -57,8 +58,8 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    MAINTENANCE_NOTES,
     FULL_DISK_GRACE_MS,
+    MAINTENANCE_NOTES,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRow,

@@ -4,9 +4,9 @@ If a folder limits its copies, this node may hold content that belongs on other 
 was written here or the placement has changed. `cluster.placement` queries the holders of each such
 file. A file is *released*, for one garbage collection, only when enough holders have confirmed it.
 
-The store holds the permit of the single valid release (`storage.store.base.EVICTION_PERMIT`). It drops
-released content only in a transaction that finds this permit. Once the permit is removed, nothing
-more is dropped, even by another process of this node that was suspended in the meantime.
+The store holds the permit of the single valid release (`storage.store.base.EVICTION_PERMIT`). It
+drops released content only in a transaction that finds this permit. Once the permit is removed,
+nothing more is dropped, even by another process of this node that was suspended in the meantime.
 """
 
 from collections.abc import Callable, Iterable

@@ -5,7 +5,8 @@ while its own clock is far ahead. Once the clock is correct, the node replaces e
 new version that has the same content, the same conflicts and a current stamp.
 
 Finding these versions requires a scan of all tree entries. The node scans only if the head's stamp
-is still ahead, or if the writer has recorded that it reverted to a lower stamp (`HAS_FUTURE_STAMPS`).
+is still ahead, or if the writer has recorded that it reverted to a lower stamp
+(`HAS_FUTURE_STAMPS`).
 """
 
 from collections.abc import Iterator

@@ -32,7 +32,11 @@ from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, report_purge_status
 from aeorsync.storage.records.record_cache import RecordCache
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.purge import describe_trees, contains_purged_versions, remove_purged_versions
+from aeorsync.storage.snapshots.purge import (
+    contains_purged_versions,
+    describe_trees,
+    remove_purged_versions,
+)
 from aeorsync.storage.tree.snapshot_records import (
     HISTORY_PREFIXES,
     PURGES,
@@ -175,7 +179,14 @@ class PurgeWorker:
                 self._awaited.add(record.trees)
                 awaited = f"{describe_trees(record)} has not fully reached the node yet"
                 continue
-            has = partial(contains_purged_versions, view, record, purge.path, purge.seen, current=purge.current)
+            has = partial(
+                contains_purged_versions,
+                view,
+                record,
+                purge.path,
+                purge.seen,
+                current=purge.current,
+            )
             if not has():
                 self._clean.add((purge.id, record.trees))
             elif has(scope.applies_to):

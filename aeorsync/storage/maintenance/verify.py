@@ -396,7 +396,9 @@ class _VerificationRun:
         self._store.quarantine(self._damaged)
         wanted = self._damaged | self._chunks_of_failed_files()
         recovered: set[bytes] = set()
-        while found := self._store.recover_from_packs({n for n in wanted if not self._store.peek([n])}):
+        while found := self._store.recover_from_packs(
+            {n for n in wanted if not self._store.peek([n])}
+        ):
             recovered |= found
             # A recovered manifest piece may list further chunks to recover.
             wanted = self._chunks_of_failed_files()

@@ -59,7 +59,9 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self._missing_token = _MISSING_CONTENT.read(repository)
-        self.has_lost_packs = PACKS_MISSING_SINCE.read(repository) is not None  # see `ContentPlacement`
+        self.has_lost_packs = (
+            PACKS_MISSING_SINCE.read(repository) is not None
+        )  # see `ContentPlacement`
         if self.has_lost_packs:
             self.mark_content_missing()
         # The `digest` from when this node last had all its assigned content; empty if that was all

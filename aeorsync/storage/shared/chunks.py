@@ -17,8 +17,8 @@ from aeorsync.storage.shared.pending import PACK_BYTES, IndexBatch, PendingChunk
 from aeorsync.storage.shared.records import SharedRecords, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    LOST_CHUNKS,
     FULL_DISK_GRACE_MS,
+    LOST_CHUNKS,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRange,

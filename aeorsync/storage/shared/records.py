@@ -17,10 +17,10 @@ from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.shared.pending import IndexBatch
 from aeorsync.storage.store.base import (
-    RESPONSE_OVERHEAD,
     BEFORE_ALL,
-    MAX_RESPONSE_BYTES,
     EVICTION_PERMIT,
+    MAX_RESPONSE_BYTES,
+    RESPONSE_OVERHEAD,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     Change,
@@ -256,7 +256,9 @@ class MovableRecords:
     def metadata(self) -> Metadata:
         """See `Movable`."""
         rows = self._postgres.rows
-        notes = rows("SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,))
+        notes = rows(
+            "SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,)
+        )
         return Metadata(
             self.head(),
             rows("SELECT epoch, seq FROM epochs ORDER BY number"),

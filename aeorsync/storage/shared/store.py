@@ -58,8 +58,8 @@ from aeorsync.storage.store.base import (
     MAX_EPOCHS,
     Commit,
     Head,
-    ViewPins,
     StoredChunk,
+    ViewPins,
     new_epoch,
 )
 from aeorsync.storage.store.disk_space import StorageSpace

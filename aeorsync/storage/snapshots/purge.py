@@ -27,7 +27,7 @@ from aeorsync.storage.changes.purge import (
     related_entries_in_view,
 )
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import replace_trees, commit, not_replicated_error
+from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
 from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_every
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -78,7 +78,9 @@ class _Findings:
         return is_any
 
 
-def preview_purge(repository: Repository, path: TreePath, *, old_versions: bool = False) -> PurgePreview:
+def preview_purge(
+    repository: Repository, path: TreePath, *, old_versions: bool = False
+) -> PurgePreview:
     """Determine what a purge of a path would affect. Blocking; reads the whole live tree.
 
     With ``old_versions``, the contents of live files at or below the path are excluded.

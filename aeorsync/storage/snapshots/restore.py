@@ -232,7 +232,9 @@ def _is_one_file(plan: _Plan) -> bool:
 
 def _differs(entry: Entry | None, data: bytes | None) -> bool:
     """Whether restoring an encoded entry would change the current entry."""
-    return _visible_states(entry) != ([] if data is None else _visible_states(_entry_to_restore(data, entry)))
+    return _visible_states(entry) != (
+        [] if data is None else _visible_states(_entry_to_restore(data, entry))
+    )
 
 
 def _entry_to_restore(data: bytes, entry: Entry | None) -> Entry:

@@ -59,10 +59,16 @@ DEFAULT: Final = Lifecycle()
 
 def _read(repository: Repository, visible: VisibleVersions | None) -> Lifecycle:
     """Decode the rules stored at `RECORD`; return `DEFAULT` if missing or unreadable."""
-    if visible is None or visible.winner.kind != Kind.FILE or visible.winner.content.size > _MAX_SIZE:
+    if (
+        visible is None
+        or visible.winner.kind != Kind.FILE
+        or visible.winner.content.size > _MAX_SIZE
+    ):
         return DEFAULT
     try:
-        return msgspec.json.decode(b"".join(repository.read(visible.winner.content)), type=Lifecycle)
+        return msgspec.json.decode(
+            b"".join(repository.read(visible.winner.content)), type=Lifecycle
+        )
     except (AeorError, *DECODE_ERRORS):
         return DEFAULT
 

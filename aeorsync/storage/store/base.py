@@ -283,7 +283,8 @@ class Store(Protocol):
         """Remove damaged chunks from the index, so that intact copies can replace them.
 
         Intact chunks remain, because they may have been uploaded since they were found missing.
-        Each other chunk gets an empty `LOST_CHUNKS` record, named by its id in hex. Durable on return.
+        Each other chunk gets an empty `LOST_CHUNKS` record, named by its id in hex. Durable on
+        return.
         """
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
@@ -329,7 +330,8 @@ class Store(Protocol):
         """Atomically remove these nodes and chunks from the index; durable on return.
 
         Chunks touched at or after ``before`` (milliseconds since the Unix epoch) are kept. Returns
-        False, and removes nothing, if ``permit`` is given and differs from the `EVICTION_PERMIT` record.
+        False, and removes nothing, if ``permit`` is given and differs from the `EVICTION_PERMIT`
+        record.
         """
 
     def compact(
@@ -396,8 +398,8 @@ class Store(Protocol):
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the responses that commits stored under these names.
 
-        A response is evicted once more than `MAX_RESPONSE_BYTES` bytes of newer responses have been
-        stored.
+        A response is evicted once more than `MAX_RESPONSE_BYTES` bytes of newer responses have
+        been stored.
         """
 
     def note(self, space: str, name: str) -> bytes | None:

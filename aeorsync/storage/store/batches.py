@@ -7,7 +7,10 @@ T = TypeVar("T")
 
 
 def batch_by_size(
-    items: Iterable[T], size_of: Callable[[T], int], target_bytes: int, max_items: int | None = None
+    items: Iterable[T],
+    size_of: Callable[[T], int],
+    target_bytes: int,
+    max_items: int | None = None,
 ) -> Iterator[list[T]]:
     """Yield items in order; a batch ends once it has ``target_bytes`` bytes, or ``max_items`` items."""
     batch: list[T] = []

@@ -56,14 +56,20 @@ class Compaction:
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
     disk_space: DiskSpace
-    quarantine: Callable[[Locations], None]  # quarantines unreadable chunks, if their disk is still there
+    quarantine: Callable[
+        [Locations], None
+    ]  # quarantines unreadable chunks, if their disk is still there
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
 
     def estimate(self, garbage: float) -> CompactionResult:
         """Return what a run would do now."""
         sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
-        due = [number for number in sizes if _needs_rewrite(sizes[number], used.get(number, 0), garbage)]
+        due = [
+            number
+            for number in sizes
+            if _needs_rewrite(sizes[number], used.get(number, 0), garbage)
+        ]
         return CompactionResult(
             packs=len(due),
             moved_bytes=sum(used.get(number, 0) for number in due),
@@ -74,7 +80,9 @@ class Compaction:
         """Seal the newest pack if it has enough garbage to be rewritten."""
         number = self.packs.newest
         size = self.packs.sizes().get(number)
-        if size is not None and _needs_rewrite(size, self._used_bytes_by_pack().get(number, 0), garbage):
+        if size is not None and _needs_rewrite(
+            size, self._used_bytes_by_pack().get(number, 0), garbage
+        ):
             self.packs.seal(number)
 
     def run(
@@ -96,7 +104,9 @@ class Compaction:
             if not _needs_rewrite(sizes[number], live, garbage):
                 continue
             bad, step = list[bytes](), self.disk_space.step()
-            for batch in batch_by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
+            for batch in batch_by_size(
+                self._list_indexed_chunks(number), lambda it: it[1].stored, step
+            ):
                 bad += self._move(batch)
                 if self.disk_space.is_short and not bad:
                     self._truncate(number)
@@ -223,7 +233,8 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     """
     ends: dict[int, int] = dict(rows(_ENDS))
     for (value,) in rows(_UNREAD, (UNREADABLE_CHUNKS.space,)):
-        # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is not cut.
+        # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is
+        # not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.
@@ -236,7 +247,7 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     return freed
 
 
-def cut_tails_offline(folder: Path) -> int:
+def truncate_uncommitted_offline(folder: Path) -> int:
     """Like `truncate_uncommitted`, for a data folder whose database cannot be opened normally."""
     path = (folder / "meta.sqlite3").absolute().as_uri()
     try:

@@ -24,24 +24,24 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    LOST_CHUNKS,
     EVICTION_PERMIT,
     FULL_DISK_GRACE_MS,
+    LOST_CHUNKS,
     TOUCH_MS,
     UNREADABLE_CHUNKS,
     ChunkRange,
     Commit,
     CompactionResult,
     Head,
-    ViewPins,
     StoredChunk,
+    ViewPins,
 )
 from aeorsync.storage.store.compaction import (
     Compaction,
-    truncate_uncommitted,
-    cut_tails_offline,
     find_records,
     is_chunk_intact,
+    truncate_uncommitted,
+    truncate_uncommitted_offline,
 )
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
@@ -91,7 +91,7 @@ class EmbeddedStore(Records):
             undo.callback(self._lock.release)
             self.disk_space = DiskSpace(folder, self._wall)
             origin.require_own_log(self._file)
-            self.disk_space.last = partial(cut_tails_offline, folder)
+            self.disk_space.last = partial(truncate_uncommitted_offline, folder)
             self._database = self.disk_space.lend(partial(Database, self._file))
             undo.callback(self._database.close)
             self.disk_space.relief = self._database.checkpoint_wal

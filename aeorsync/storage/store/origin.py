@@ -175,8 +175,8 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
 
         all are present and not shorter   the index is valid (this costs one directory listing)
         one is missing or shorter         the index is compared with all packs. Chunks beyond the
-                                          end of a pack leave the index, and `PACKS_MISSING_SINCE` is set until
-                                          nothing is missing
+                                          end of a pack leave the index, and `PACKS_MISSING_SINCE`
+                                          is set until nothing is missing
         a missing pack has reappeared     its chunks are indexed again, even while the node runs
                                           (`returned_packs`). It may be partly copied, so it stays
                                           in `AWAY` and nothing is appended to it

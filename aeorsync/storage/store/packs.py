@@ -535,7 +535,9 @@ class Pending:
         self._packs.seal(before)
         moved: dict[bytes, Location] = {}
         try:
-            for chunks in batch_by_size(self._read_back(), lambda one: len(one.data), _BATCH_BYTES):
+            for chunks in batch_by_size(
+                self._read_back(), lambda one: len(one.data), _BATCH_BYTES
+            ):
                 places = self._packs.append(chunks)
                 moved.update((c.id, at) for c, at in zip(chunks, places, strict=True))
             self._packs.sync()

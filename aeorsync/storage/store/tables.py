@@ -33,10 +33,10 @@ import msgspec
 
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import (
-    RESPONSE_OVERHEAD,
     EPOCHS,
     MAX_RESPONSE_BYTES,
     OLDEST,
+    RESPONSE_OVERHEAD,
     UNREADABLE_CHUNKS,
     Change,
     ChunkPosition,
@@ -174,7 +174,8 @@ class Records:
             {
                 (space, name): check_note(space, name, value, kept)
                 for space, name, value, kept in rows("SELECT space, name, value, sum FROM notes")
-                if space not in {UNREADABLE_CHUNKS.space, "packs"} and (space, name) not in _INTERNAL_NOTES
+                if space not in {UNREADABLE_CHUNKS.space, "packs"}
+                and (space, name) not in _INTERNAL_NOTES
             },
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )

@@ -76,7 +76,9 @@ class Move:
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
         self._target.disk_space.require(size)
         # The disk failure may have been temporary.
-        self._source.retry_quarantined({bytes.fromhex(name) for name in UNREADABLE_CHUNKS.all(self._source)})
+        self._source.retry_quarantined(
+            {bytes.fromhex(name) for name in UNREADABLE_CHUNKS.all(self._source)}
+        )
         damaged = self._copy_chunks(progress) + self._copy_nodes(progress)
         if damaged:
             raise CorruptError(

@@ -182,6 +182,8 @@ async def test_incomplete_snapshot_tree_does_not_block_other_confirmations(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(ours, "/a", b"a")
-    monkeypatch.setattr(holdings, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"})
+    monkeypatch.setattr(
+        holdings, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"}
+    )
     files = [HeldFile("/a", content_hash(body).hex()) for body in (b"then", b"a")]
     assert (await Holdings(ours, dict, FakeClock()).confirm(files)).held == [1]

@@ -99,7 +99,9 @@ def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place
         return process.commit(lambda _: None, Intent(stored_response=kept))
 
     process = place.process()
-    with patch.object(process.store, "stored_responses", wraps=process.store.stored_responses) as answers:
+    with patch.object(
+        process.store, "stored_responses", wraps=process.store.stored_responses
+    ) as answers:
         with place.db.transaction():
             place.db.execute("SELECT 1 FROM turn FOR UPDATE")
             futures = [request(number) for number in (0, 1, 2, 1)]

@@ -160,7 +160,11 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
                 call([A.id])
         assert "mounted" in store.removal_blocker()
         mount(tmp_path)
-        assert (has_all(store, A), LOST_CHUNKS.all(store), store.removal_blocker()) == (True, {}, None)
+        assert (has_all(store, A), LOST_CHUNKS.all(store), store.removal_blocker()) == (
+            True,
+            {},
+            None,
+        )
 
 
 def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:

@@ -121,7 +121,9 @@ DEFECTS: dict[str, Defect] = {
         hlc, "next_stamp", lambda _, wall_ms: hlc.make_stamp(wall_ms)
     ),
     "keeps no trees of snapshots": _patched(
-        tree_retention.TreeRetention, "update", lambda self, _: self._store.retain_nodes_up_to(None)
+        tree_retention.TreeRetention,
+        "update",
+        lambda self, _: self._store.retain_nodes_up_to(None),
     ),
     "never looks whether chunks were swept": _patched(
         sweep_guard.SweepGuard, "check", lambda *_: None
