@@ -178,7 +178,7 @@ class AeordbPeers:
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:
             await link.record_node_id(peer.node_id)
-        link.step(ConnectionEvent.CONNECTED, "looking how it is")
+        link.apply_event(ConnectionEvent.CONNECTED, "looking how it is")
         return AeordbSession(link, peer, self._book)
 
     async def record_missing_chunks(self) -> None:

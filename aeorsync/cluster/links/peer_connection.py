@@ -186,12 +186,12 @@ class PeerConnection:
     def pause(self) -> None:
         """Mark this link, which must not be connected, as paused."""
         self.is_forced = False
-        self.step(ConnectionEvent.PAUSED, "paused")
+        self.apply_event(ConnectionEvent.PAUSED, "paused")
 
     def resume(self) -> None:
         """Mark this paused link as disconnected, so that it may be connected again."""
         self._is_stopped = False
-        self.step(ConnectionEvent.RESUMED, "not tried yet")
+        self.apply_event(ConnectionEvent.RESUMED, "not tried yet")
 
     # Called by the connection
 
@@ -200,7 +200,7 @@ class PeerConnection:
         self._retry_requested.clear()
         self.status.record_attempt()
 
-    def step(self, event: ConnectionEvent, reason: str | None = None) -> None:
+    def apply_event(self, event: ConnectionEvent, reason: str | None = None) -> None:
         """Apply an event to the state of the link; see `PeerConnectionStatus.step`."""
         was = self.status.state
         self.status.step(self.record, event, reason)
@@ -221,11 +221,11 @@ class PeerConnection:
         """
         if reason is None:
             self.is_forced = False
-            self.step(ConnectionEvent.CLOCK_SETTLED)
+            self.apply_event(ConnectionEvent.CLOCK_SETTLED)
         elif self.is_forced:
-            self.step(ConnectionEvent.FORCED, reason)
+            self.apply_event(ConnectionEvent.FORCED, reason)
         else:
-            self.step(ConnectionEvent.CLOCK_OFF, reason)
+            self.apply_event(ConnectionEvent.CLOCK_OFF, reason)
         return self.is_active
 
     def handle_disconnect(self, error: AeorError, *, is_ours: bool = False) -> None:
@@ -237,7 +237,7 @@ class PeerConnection:
         self.may_be_https = isinstance(error, PlainError)
         self.is_working.clear()
         self.is_forced = False
-        self.step(ConnectionEvent.LOST, error.message)
+        self.apply_event(ConnectionEvent.LOST, error.message)
         if not is_ours:
             self.status.record_failure(error.message)
         self._waiters.take().fail(error)

@@ -253,7 +253,7 @@ class NodeSession:
             try:
                 reply = await self._clock.probe(self._remote)
             except UnavailableError as error:
-                self._link.step(ConnectionEvent.PROBE_FAILED, error.message)
+                self._link.apply_event(ConnectionEvent.PROBE_FAILED, error.message)
                 return f"a clock probe failed: {error.message}"
             await self._check_identity(reply)
         return self._record_clock_estimate()
@@ -264,7 +264,7 @@ class NodeSession:
         await self._link.record_node_id(reply.node_id)
         self._link.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
         self._database = reply.database
-        self._link.step(ConnectionEvent.CONNECTED, "comparing clocks")
+        self._link.apply_event(ConnectionEvent.CONNECTED, "comparing clocks")
 
     def _record_clock_estimate(self) -> str | None:
         """Put the clock estimate into the link's status; return why data may not flow, or None."""
@@ -280,7 +280,7 @@ class NodeSession:
                 await self._clock.probe(self._remote)
             except UnavailableError as error:
                 # Whether the peer is gone is decided by the event stream, when it falls silent.
-                self._link.step(ConnectionEvent.PROBE_FAILED)
+                self._link.apply_event(ConnectionEvent.PROBE_FAILED)
                 missed += 1
                 if missed < MAX_MISSED_PROBES:
                     continue
