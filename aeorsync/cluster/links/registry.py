@@ -246,13 +246,13 @@ class PeerConnectionRegistry:
         )
 
     async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
-        """Return the address at which the node of a link answers; see `PeerDiscovery.find`."""
+        """Return the address at which the node of a link answers; see `PeerDiscovery.find_new_address`."""
         others = [link for link in self.all.values() if link.record.id != record.id]
         vacant = [one for link in others for one in link.record.others[:1]]
         vacant += [link.record.address for link in others if not link.is_active]
         if self.all[record.id].may_be_https:
             vacant.insert(0, with_https(record.address))
-        return await self.discovery.find(record, vacant)
+        return await self.discovery.find_new_address(record, vacant)
 
     def _describe_responder(self, node_id: int, address: object) -> str:
         """Return a message that names the node that responds at an address."""
@@ -427,7 +427,7 @@ class PeerDiscovery:
         if len(self._observed_addresses) > _MAX_REMEMBERED_ADDRESSES:
             del self._observed_addresses[next(iter(self._observed_addresses))]
 
-    async def find(self, link: PeerConnectionRecord, vacant: list[str]) -> str | None:
+    async def find_new_address(self, link: PeerConnectionRecord, vacant: list[str]) -> str | None:
         """Return an address at which the node of a link responds; None if none is found.
 
         ``vacant`` lists the addresses at which the nodes of other links no longer respond.
