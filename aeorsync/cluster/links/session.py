@@ -381,7 +381,7 @@ class NodeSession:
         )
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
-        is_awaited = self._reporter.begin()
+        is_awaited = self._reporter.begin_cycle()
         report = await context.stats.run_and_record(
             peer.link, "pull", cycle, peer.progress, tell=peer.tell
         )
@@ -489,7 +489,7 @@ class CycleReporter:
         """Send the acknowledgement immediately after the next cycle."""
         self._is_awaited = True
 
-    def begin(self) -> bool:
+    def begin_cycle(self) -> bool:
         """Begin a cycle; return whether the peer waits for its result."""
         is_awaited, self._is_awaited = self._is_awaited, False
         return is_awaited
