@@ -201,9 +201,9 @@ class PeerConnection:
         self.status.record_attempt()
 
     def apply_event(self, event: ConnectionEvent, reason: str | None = None) -> None:
-        """Apply an event to the state of the link; see `PeerConnectionStatus.step`."""
+        """Apply an event to the state of the link; see `PeerConnectionStatus.apply_event`."""
         was = self.status.state
-        self.status.step(self.record, event, reason)
+        self.status.apply_event(self.record, event, reason)
         if self.status.state is not was:
             self._publish_change()
 

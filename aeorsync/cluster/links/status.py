@@ -71,7 +71,7 @@ class PeerConnectionStatus:
         self._is_trying = False
         self._reason: str | None = "paused" if is_paused else "not tried yet"
 
-    def step(
+    def apply_event(
         self, record: PeerConnectionRecord, event: ConnectionEvent, reason: str | None = None
     ) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.

@@ -26,8 +26,8 @@ def active() -> PeerConnectionStatus:
     """Return the status of a connection whose peer pushed before it became active."""
     status = PeerConnectionStatus(FakeClock(), is_paused=False)
     status.record_received_push()
-    status.step(RECORD, ConnectionEvent.CONNECTED)
-    status.step(RECORD, ConnectionEvent.CLOCK_SETTLED)
+    status.apply_event(RECORD, ConnectionEvent.CONNECTED)
+    status.apply_event(RECORD, ConnectionEvent.CLOCK_SETTLED)
     return status
 
 
@@ -52,7 +52,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
     status.record_attempt()
     status.record_success()
     assert status.to_peer_state(RECORD).behind_since is None
-    status.step(RECORD, ConnectionEvent.LOST)
+    status.apply_event(RECORD, ConnectionEvent.LOST)
     assert status.to_peer_state(RECORD).behind_since is not None
     status.record_received_push()
     assert status.to_peer_state(RECORD).behind_since is None
@@ -69,7 +69,7 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
     status.record_attempt()
     status.record_success()
     assert status.behind_since is None
-    status.step(RECORD, ConnectionEvent.CLOCK_OFF)
+    status.apply_event(RECORD, ConnectionEvent.CLOCK_OFF)
     assert status.behind_since is not None
 
 
