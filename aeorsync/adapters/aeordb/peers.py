@@ -189,7 +189,7 @@ class AeordbPeers:
         """Delete all stored data of a peer connection."""
         await blocking.run(self._book.forget, link)
 
-    async def tell(
+    async def respond_to_pull(
         self,
         links: Mapping[int, PeerConnection],
         rights: WriteRights,

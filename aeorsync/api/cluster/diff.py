@@ -153,7 +153,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         public = msgspec.structs.replace(reader_filter, shows_system=False)
         states = VersionlessPullRequest(since, request.current_root_hash, host, public)
         member = call.node.member
-        told = await member.versionless.tell(member.links.all, member.rights, states)
+        told = await member.versionless.respond_to_pull(member.links.all, member.rights, states)
         if isinstance(told, DiffReply):
             return json_response(told)
         since, reader_filter = told.since, told.reader_filter

@@ -46,7 +46,7 @@ class VersionlessPeers(Protocol):
         compatible node responds.
         """
 
-    async def tell(
+    async def respond_to_pull(
         self,
         links: Mapping[int, PeerConnection],
         rights: WriteRights,
