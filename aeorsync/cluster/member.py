@@ -176,7 +176,7 @@ class Member:
     async def start(self) -> None:
         """Run the stored links, those that are added later, and the background tasks."""
         await self.rejection.begin()
-        await self.absence.begin()
+        await self.absence.load()
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)

@@ -139,7 +139,7 @@ class MissedDeletionGuard:
     """Checks whether this node was offline for a long time. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, wall: WallClock, retention_s: float | None) -> None:
-        """`begin` runs the check. Without ``retention_s``, tombstones are never dropped."""
+        """`load` runs the check. Without ``retention_s``, tombstones are never dropped."""
         self._repository = repository
         self._wall = wall
         self._retention_s = retention_s
@@ -154,7 +154,7 @@ class MissedDeletionGuard:
         self._began = wall.monotonic()
         self.may_sync = True  # whether this node may exchange files
 
-    async def begin(self) -> None:
+    async def load(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
         self._is_from_other_cluster = bool(
             await blocking.run(FROM_OTHER_CLUSTER.read, self._repository)

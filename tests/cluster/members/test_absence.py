@@ -43,7 +43,7 @@ class Returning:
     async def start(self, after_days: int = 40) -> MissedDeletionGuard:
         self.clock.now += after_days * DAY_S * 1000
         self.absence = MissedDeletionGuard(self.repository, self.clock, 30 * DAY_S)
-        await self.absence.begin()
+        await self.absence.load()
         return self.absence
 
     async def hear(self, peer: int, answer: MissedDeletions) -> None:

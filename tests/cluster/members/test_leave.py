@@ -33,11 +33,11 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         JOINING.write(repository, b"1")
         FROM_OTHER_CLUSTER.write(repository, value=True)
         joined = MissedDeletionGuard(repository, FakeClock(), None)
-        await joined.begin()
+        await joined.load()
         assert joined.pending_check() is not None, "it waits for the cluster that it joins"
         make_standalone(folder, repository)
         alone = MissedDeletionGuard(repository, FakeClock(), None)
-        await alone.begin()
+        await alone.load()
         await alone.require_may_sync()
         assert (alone.pending_check(), JOINING.read(repository)) == (None, None)
 
