@@ -129,7 +129,7 @@ class TombstonePolls:
         self._node = repository.head.node
         self._is_quiet = is_quiet
         self._poll: _Poll | None = None
-        self.kept: set[bytes] = set()
+        self.retained_keys: set[bytes] = set()
 
     def read_replies(self) -> dict[int, TombstoneReplies]:
         """Return the latest replies of the partial replicas, by node id."""
@@ -210,7 +210,7 @@ class TombstonePolls:
         free = []
         for at, one in enumerate(asked):
             if any(second[node][at] >= PathState.SOMETHING_ELSE for node in one.by):
-                self.kept.add(one.key)
+                self.retained_keys.add(one.key)
             elif waiting.get(one.key) == one and all(
                 first[node][at] == second[node][at] for node in one.by
             ):

@@ -170,7 +170,7 @@ class TombstoneCollector:
         self._polls.reply_to_queries()
         free = [(one.key, one.entry) for one in self._polls.advance(plan.pollable, plan.members)]
         if abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms and not plan.pollable:
-            self._polls.kept.clear()
+            self._polls.retained_keys.clear()
             self._kept_since = self._wall.now_ms()
         batches = (
             free[at : at + TOMBSTONES_PER_COMMIT]
@@ -213,7 +213,7 @@ class TombstoneCollector:
                     continue
                 waiting += 1
                 must_publish = must_publish or not knows_all_versions(ours or {}, entry)
-                if replies and len(pollable) < MAX_POLLED and key not in self._polls.kept:
+                if replies and len(pollable) < MAX_POLLED and key not in self._polls.retained_keys:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(
                         node for node, vector in pairs if not knows_all_versions(vector, entry)
