@@ -93,7 +93,7 @@ class Mesh:
             pause = await self._reconcile() if self._roster.facts.own else None
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
-                    await self._roster.changed()
+                    await self._roster.wait_for_change()
 
     def record_incoming_connection(self, node_id: int) -> None:
         """Record that a node has a link to this node, and so is probably reachable."""

@@ -137,13 +137,13 @@ class Roster:
         beyond = known - await self.unfiltered_group()
         return set(node_ids).difference(beyond, parted, await self.removed_ids(), [self.node_id])
 
-    async def changed(self) -> None:
+    async def wait_for_change(self) -> None:
         """Wait for a change of members, their metadata or revocations since the last call."""
         await self._changed.wait()
         self._changed.clear()
 
     def notify_changed(self) -> None:
-        """Wake the caller of `changed`."""
+        """Wake the caller of `wait_for_change`."""
         self._changed.set()
 
     async def admit(self, node_id: int) -> None:
