@@ -211,7 +211,7 @@ class _NodeRuns:
 
     run: int  # the accepted one
     since: float  # when its first request came
-    heard: float  # when its last request came
+    last_request_at: float  # when its last request came
     past: list[int] = field(default_factory=list)
     copies: set[int] = field(default_factory=set)  # runs that are refused as copies
 
@@ -248,7 +248,7 @@ class DuplicateNodes:
         """Record that a run of a node sent a request; TwinError if the run is a copy."""
         now = self._now()
         node = self._nodes.setdefault(node_id, _NodeRuns(run, now, now))
-        if run in node.copies and now - node.heard > RUN_EXPIRY_S:
+        if run in node.copies and now - node.last_request_at > RUN_EXPIRY_S:
             node.copies.remove(run)
         if run in node.copies:
             raise TwinError(
@@ -258,14 +258,14 @@ class DuplicateNodes:
                 "files, and start it with --join URL --merge"
             )
         if run == node.run:
-            node.heard = now
+            node.last_request_at = now
         elif run not in node.past:
             node.past = [*node.past, node.run][-_MAX_REMEMBERED_RUNS:]
-            node.run, node.since, node.heard = run, now, now
+            node.run, node.since, node.last_request_at = run, now, now
         elif now - node.since > LATE_REQUEST_GRACE_S:
             node.past.remove(run)
             node.copies.add(node.run)
-            node.run, node.heard = run, now
+            node.run, node.last_request_at = run, now
 
 
 class RejectionState:
