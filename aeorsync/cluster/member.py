@@ -175,7 +175,7 @@ class Member:
 
     async def start(self) -> None:
         """Run the stored links, those that are added later, and the background tasks."""
-        await self.rejection.begin()
+        await self.rejection.load()
         await self.absence.load()
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)

@@ -283,7 +283,7 @@ class RejectionState:
     """
 
     def __init__(self, repository: Repository) -> None:
-        """Start as accepted; `begin` loads a permanent removal."""
+        """Start as accepted; `load` loads a permanent removal."""
         self._repository = repository
         self._node_id = repository.head.node
         self._reasons_by_peer: dict[int, str] = {}
@@ -305,7 +305,7 @@ class RejectionState:
             f"changed. Write to another node; {STANDALONE_HINT}"
         )
 
-    async def begin(self) -> None:
+    async def load(self) -> None:
         """Read whether this node was removed."""
         self._is_removed = await blocking.run(self._was_removed)
 

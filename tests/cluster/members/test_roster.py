@@ -80,7 +80,7 @@ def said(kind: type[AeorError], about: int = 1) -> AeorError:
 
 async def after(repository: Repository, *heard: AeorError) -> RejectionState:
     made = RejectionState(repository)
-    await made.begin()
+    await made.load()
     for error in heard:
         await made.record_error(8, error)
     return made
