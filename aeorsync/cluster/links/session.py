@@ -191,7 +191,7 @@ class NodeSession:
         try:
             reason = await self._compare_clocks()
             if self._context.rejection is not None:
-                self._context.rejection.accept(link.record.peer_id)
+                self._context.rejection.record_acceptance(link.record.peer_id)
             if absence is not None:
                 # This check precedes any transfer, even if a user has forced the connection to be
                 # active.

@@ -335,7 +335,7 @@ class RejectionState:
             self._is_removed = True
             await blocking.run(partial(REMOVED.write, self._repository, value=True))
 
-    def accept(self, peer: int) -> None:
+    def record_acceptance(self, peer: int) -> None:
         """Record that a peer accepts this node."""
         self._reasons_by_peer.pop(peer, None)
 

@@ -99,11 +99,11 @@ async def test_removal_is_permanent_and_other_rejections_last_until_the_peer_acc
     ours: Repository,
 ) -> None:
     twin = await after(ours, said(TwinError))
-    twin.accept(9)
+    twin.record_acceptance(9)
     assert twin.reason
-    twin.accept(8)
+    twin.record_acceptance(8)
     assert twin.reason is None
-    (await after(ours, said(RemovedError))).accept(8)
+    (await after(ours, said(RemovedError))).record_acceptance(8)
     assert "removed" in (await after(ours)).reason
 
 
