@@ -281,7 +281,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
         end = it.started_at + (now - it.started_at) * it.bytes_total // it.bytes_done
     return Replication(
         running=True,
-        current_peer=running.called,
+        current_peer=running.display_name,
         direction=it.direction,
         progress=round(100 * it.bytes_done / max(1, it.bytes_total), 1),
         current_file=it.path or "",
@@ -332,7 +332,7 @@ def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleTotals
     pulled = sums.get((peer.node_id, "pull"), _NO_SUMS)
     return ClusterNode(
         id=peer.node_id,
-        name=peer.called,
+        name=peer.display_name,
         address=url.hostname or "",
         port=url.port or _PORTS.get(url.scheme, DEFAULT_PORT),
         enabled=peer.enabled,
@@ -443,7 +443,7 @@ async def stop(call: Call) -> Json[Outcome]:
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
     query = Query.from_call(call)
-    links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
+    links = {peer.node_id: peer.display_name for peer in await peer_states(call.node)}
     names = {**await blocking.run(call.node.member.node_names), **links}
     rows = await blocking.run(
         call.node.sync_stats.history.rows,
@@ -479,7 +479,7 @@ def _to_cluster_event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
 
 async def _find_peer_id(node: Node, name: str) -> int | None:
     """Return the node id of the peer with a name; None if none has it."""
-    return next((one.node_id for one in await peer_states(node) if one.called == name), None)
+    return next((one.node_id for one in await peer_states(node) if one.display_name == name), None)
 
 
 async def _requested_peer_id(node: Node, name: str) -> int | None:

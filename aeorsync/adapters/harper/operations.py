@@ -235,14 +235,14 @@ def _connection(
         replicateByDefault=subscriptions is None,
         replicates=peer.enabled,
         url=peer.address,
-        name=peer.called,
+        name=peer.display_name,
         subscriptions=subscriptions,
         database_sockets=[
             DatabaseSocket(
                 database=database,
                 connected=peer.state == ConnectionState.ACTIVE.value,
                 latency=peer.round_trip_ms,
-                nodes=[peer.called],
+                nodes=[peer.display_name],
                 lastCommitConfirmed=_format_date(max(sent.last_at, peer.last_push_at or 0)),
                 lastReceivedRemoteTime=_format_date(written.get(peer.node_id, 0)),
                 lastReceivedLocalTime=_format_date(received.last_at),

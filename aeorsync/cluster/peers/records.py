@@ -409,7 +409,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     meshed: bool = False
 
     @property
-    def called(self) -> str:
+    def display_name(self) -> str:
         """The peer's display name: the link's label, else its own name, else its id."""
         return self.label or self.name or str(self.node_id)
 
