@@ -280,7 +280,7 @@ class _PushCycle:
         problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
         self.report = msgspec.structs.replace(
             report,
-            told=report.told + sent_count,
+            entries_sent=report.entries_sent + sent_count,
             skipped=report.skipped + max(0, sent_count - reply.applied - len(reply.problems)),
             files=report.files + (reply.applied if reply.files is None else reply.files),
             changed=report.changed + reply.applied,

@@ -60,7 +60,7 @@ def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     assert (report.changed, report.chunks, report.is_partial) == (29, 25, False)
     seq, asked = theirs.head.seq, len(peer.requests)
     report = pushed(ours, peer)
-    assert (report.told, report.changed) == (0, 0)
+    assert (report.entries_sent, report.changed) == (0, 0)
     assert (theirs.head.seq, len(peer.requests)) == (seq, asked + 1)
 
 
@@ -111,11 +111,11 @@ def test_pushed_changes_are_neither_pulled_back_nor_pushed_again(
     put(ours, "/ours", b"ours")
     pushed(ours, peer)
     seqs = ours.head.seq, theirs.head.seq
-    assert cycle(ours, peer).told == 0
+    assert cycle(ours, peer).entries_sent == 0
     put(theirs, "/theirs", b"again")
     assert cycle(ours, peer).changed == 1
     # Changes received from the peer are not offered back.
-    assert pushed(ours, peer).told == 0
+    assert pushed(ours, peer).entries_sent == 0
     assert (ours.head.seq, theirs.head.seq) == (seqs[0] + 1, seqs[1] + 1)
     assert ours.head.root == theirs.head.root
 
@@ -203,7 +203,7 @@ def test_interrupted_push_resumes_without_resending_chunks(
             pushed(ours, peer)
         assert (len(files(theirs)), is_recorded(ours, peer)) == (held, held > 0)
     offers = peer.count("/sync/offer")
-    assert (pushed(ours, peer).told, len(files(theirs))) == (2, 4)
+    assert (pushed(ours, peer).entries_sent, len(files(theirs))) == (2, 4)
     assert peer.count("/sync/offer") <= offers + 5
     assert peer.count("/sync/offer/chunks") == 4
 
@@ -278,7 +278,7 @@ def test_rejected_entry_is_offered_again_and_does_not_block_later_ones(
     assert "future" in (first.problem_summary or "")
     monkeypatch.undo()
     put(ours, "/b", b"two")
-    assert pushed(ours, peer, first.final_cursor).told == 1
+    assert pushed(ours, peer, first.final_cursor).entries_sent == 1
     assert files(theirs) == {"/b": b"two"}
     pushed(ours, peer)
     assert files(theirs) == files(ours)

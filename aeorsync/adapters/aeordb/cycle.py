@@ -140,7 +140,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
         # interrupted listing proves nothing about missing paths.
         await blocking.run(_save_progress, context, progress)
     told, problems = merge_changes(response)
-    report = CycleReport(told=len(told), root=response.root_hash, is_comparable=False)
+    report = CycleReport(entries_sent=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in split_into_batches(

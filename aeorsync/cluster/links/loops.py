@@ -441,4 +441,4 @@ async def repair_or_relist(peer: PeerContext, *, is_gentle: bool, asks_peer: boo
     if asks_peer:
         with suppress(AeorError):
             await peer.remote.wake(peer.repository.head.node, repair=True)
-    return RepairReport(compared=report.told, pulled=report, asked_peer=asks_peer)
+    return RepairReport(compared=report.entries_sent, pulled=report, asked_peer=asks_peer)

@@ -44,7 +44,7 @@ class CycleCounts(Protocol):
     """The fields that the statistics need from a pull or push report."""
 
     @property
-    def told(self) -> int:
+    def entries_sent(self) -> int:
         """Entries that were sent."""
 
     @property
@@ -140,7 +140,7 @@ class InterruptedReport(msgspec.Struct, frozen=True):
     files: int
     bytes: int
     problem_summary: str
-    told: int = 0
+    entries_sent: int = 0
     skipped: int = 0
     changed: int = 0
     conflicts: int = 0
@@ -316,7 +316,7 @@ class SyncStats:
         finally:
             if self._running.get((peer, direction)) is run:
                 del self._running[peer, direction]
-        if is_enquiry and not report.told:
+        if is_enquiry and not report.entries_sent:
             return report
         await end(report)
         return report

@@ -50,7 +50,7 @@ _MAX_CURSOR: Final = 16_384
 class CycleReport(msgspec.Struct, frozen=True):
     """The result of a sync cycle."""
 
-    told: int = 0  # entries the peer sent
+    entries_sent: int = 0  # entries the peer sent
     # How many of them were skipped: this node had them or newer ones, or its filters exclude them.
     skipped: int = 0
     changed: int = 0  # entries that changed locally
@@ -90,7 +90,7 @@ class CycleReport(msgspec.Struct, frozen=True):
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
-            told=self.told + entries_sent,
+            entries_sent=self.entries_sent + entries_sent,
             skipped=self.skipped
             + entries_sent
             - len(complete.new_entries)

@@ -233,7 +233,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         # An explicitly requested cycle starts from the saved cursor.
         peer.items = lambda items: items
         report = await link.wait_for_pull()
-        assert (report.told, report.problem_count, status(link).last_error) == (2, 0, None)
+        assert (report.entries_sent, report.problem_count, status(link).last_error) == (2, 0, None)
         assert link.peer_state().last_sync_at is not None
         # This node's own writes are requested too, until one cycle completes without problems.
         assert {body.get("node_id") for body in peer.said("/sync/diff")} == {None}

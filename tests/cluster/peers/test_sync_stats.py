@@ -39,7 +39,7 @@ def watch(
 
 def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     stats = SyncStats(wall=FakeClock())
-    good = watch(stats, CycleReport(told=9, skipped=2, changed=7, files=5, bytes=400))
+    good = watch(stats, CycleReport(entries_sent=9, skipped=2, changed=7, files=5, bytes=400))
     assert (good.status, good.files, good.skipped, good.bytes) == ("success", 5, 2, 400)
     assert (good.peer, good.address, good.direction, good.error) == (2, ADDRESS, "pull", None)
     problem = (Problem("/a", "it is bad"),)
@@ -60,7 +60,7 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
     stats.listen(lambda: heard.append(stats.last_event_number))
-    watch(stats, CycleReport(told=3, skipped=3))
+    watch(stats, CycleReport(entries_sent=3, skipped=3))
     watch(stats, CycleReport(changed=4, conflicts=1))
     watch(stats, UnavailableError("one"))
     watch(stats, UnavailableError("two"))

@@ -37,7 +37,7 @@ def test_everything_a_peer_has_arrives_page_by_page(
     report = cycle(ours, peer)
     assert files(ours) == WANTED
     assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
-    assert (report.told, report.changed, report.chunks, report.is_partial) == (25, 25, 23, False)
+    assert (report.entries_sent, report.changed, report.chunks, report.is_partial) == (25, 25, 23, False)
     assert (peer.count("/sync/diff"), peer.count("/sync/chunks")) == (3, 3)
 
 
@@ -52,7 +52,7 @@ def test_pages_before_a_broken_page_are_kept_and_not_requested_again(
     with pytest.raises(BadRequestError):
         cycle(ours, peer)
     assert len(files(ours)) == 18
-    assert cycle(ours, peer).told == 5
+    assert cycle(ours, peer).entries_sent == 5
     assert files(ours) == WANTED
 
 
@@ -61,7 +61,7 @@ def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
 ) -> None:
     put_each(theirs, {"/d/a": noise(5000), "/d/b": bytes(50_000)})
     report = cycle(ours, peer)
-    assert (report.told, report.changed, report.files, report.skipped) == (3, 3, 2, 0)
+    assert (report.entries_sent, report.changed, report.files, report.skipped) == (3, 3, 2, 0)
     assert 5000 < report.bytes < 6000  # compressed size: the zeros shrink
     remove(theirs, "/d/a")
     report = cycle(ours, peer)
@@ -70,10 +70,10 @@ def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     forget_cursor(ours, peer)
     put(theirs, "/d/c", b"c")
     report = cycle(ours, peer)
-    assert (report.told, report.changed, report.files, report.skipped) == (4, 1, 1, 3)
+    assert (report.entries_sent, report.changed, report.files, report.skipped) == (4, 1, 1, 3)
     peer.withheld = {put(theirs, "/refused", b"r").content.refs[:32]}
     report = cycle(ours, peer)
-    assert (report.told, report.problem_count, report.skipped) == (1, 1, 0)
+    assert (report.entries_sent, report.problem_count, report.skipped) == (1, 1, 0)
     assert (report.files, report.chunks, report.bytes) == (0, 0, 0)
 
 
@@ -87,7 +87,7 @@ def test_cycle_without_changes_costs_one_request_and_commits_nothing(
     second = cycle(ours, peer)
     forget_cursor(ours, peer)
     listed = cycle(ours, peer)
-    assert (second.told, second.changed, listed.told, listed.changed) == (0, 0, 1, 0)
+    assert (second.entries_sent, second.changed, listed.entries_sent, listed.changed) == (0, 0, 1, 0)
     assert (ours.head.seq, len(peer.requests)) == (seq, 2)
 
 
@@ -149,7 +149,7 @@ def test_excluded_paths_are_skipped_even_if_the_peer_sends_them(
     put_each(theirs, {"/p/a": b"a", "/p/b.tmp": b"b", "/q/c": b"c"})
     report = cycle(ours, peer, sync_paths=("/p/**",), excludes=("**/*.tmp",))
     assert files(ours) == {"/p/a": b"a"}
-    assert (report.problem_count, report.files, report.skipped) == (0, 1, report.told - 1)
+    assert (report.problem_count, report.files, report.skipped) == (0, 1, report.entries_sent - 1)
 
 
 @pytest.mark.parametrize("terms", [{}, {"sync_paths": ("/p/**",), "excludes": ("/**",)}])
@@ -272,7 +272,7 @@ async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer
     assert sides.state.known == state_digest(root, knowledge)
     answer_with(end=word)
     report = await run_cycle(sides)
-    assert (report.told, report.root, report.is_partial) == (0, root, False)
+    assert (report.entries_sent, report.root, report.is_partial) == (0, root, False)
     answer_with(end=UnchangedReply(peer.node_id + 1, theirs.database_id, same=True))
     with pytest.raises(UnavailableError, match="another node"):
         await run_cycle(sides)
