@@ -191,7 +191,7 @@ class PushLoop:
                 push,
                 peer.progress,
                 is_enquiry=is_enquiry,
-                tell=peer.tell,
+                tell=peer.report_to_peer,
             )
         except AeorError as error:
             waiters.fail(error)

@@ -236,7 +236,7 @@ class NodeSession:
             self._database,
             context.wall.now_ms(),
             state=self._state,
-            tell=self._reporter.add,
+            report_to_peer=self._reporter.add,
         )
 
     def _push_context(self) -> PeerContext:
@@ -383,7 +383,7 @@ class NodeSession:
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin_cycle()
         report = await context.stats.run_and_record(
-            peer.link, "pull", cycle, peer.progress, tell=peer.tell
+            peer.link, "pull", cycle, peer.progress, tell=peer.report_to_peer
         )
         if ahead is None and not report.is_partial:
             self._wants_echo = False
@@ -412,7 +412,7 @@ class NodeSession:
         peer = msgspec.structs.replace(peer, link=link)
         cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
         report = await context.stats.run_and_record(
-            link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.tell
+            link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer
         )
         if not report.is_partial:  # else the next cycle asks again for what was left out
             self._records_at = report.final_cursor

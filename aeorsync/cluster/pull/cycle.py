@@ -143,7 +143,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     state: PullState = msgspec.field(default_factory=PullState)
     progress: CycleProgressTracker = msgspec.field(default_factory=CycleProgressTracker)
     # Reports the result of the finished cycle to the peer.
-    tell: Callable[[CycleTold], None] | None = None
+    report_to_peer: Callable[[CycleTold], None] | None = None
     # Roots of peer trees that this node already has completely; None to use its own roots.
     merged_roots: tuple[bytes, bytes] | None = None
 
