@@ -584,7 +584,7 @@ async def _split_applicable_plan(
         if found.wanted:
             return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))
         failed.update(found.failed)
-        whole += found.kept
+        whole += found.completable
     held = plan.local_contents
     failed |= await verify_contents(
         repository, [content for content in whole if content not in held]

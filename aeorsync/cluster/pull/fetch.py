@@ -211,7 +211,7 @@ class _GroupDownload:
                 partial(self._find_missing, needs_data=needs_data)
             )
             failed.update(found.failed)
-            self.contents = found.kept
+            self.contents = found.completable
             if not found.wanted:
                 break
             before = self.chunks
@@ -238,10 +238,10 @@ class _GroupDownload:
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
             return msgspec.structs.replace(found, wanted={}), {}, None
-        bases = find_delta_bases(self.repository, found.kept, self.pasts, found.wanted)
+        bases = find_delta_bases(self.repository, found.completable, self.pasts, found.wanted)
         hashes = None
-        if not found.are_pieces and any(map(has_multiple_chunks, found.kept)):
-            hashes = FileHashes(self.repository, found.kept, found.wanted)
+        if not found.are_pieces and any(map(has_multiple_chunks, found.completable)):
+            hashes = FileHashes(self.repository, found.completable, found.wanted)
         return found, bases, hashes
 
     async def _fetch(
@@ -307,7 +307,7 @@ class MissingChunks(msgspec.Struct, frozen=True):
 
     # Chunk ids with the expected size of each (0 for a manifest piece), in the order of the files.
     wanted: dict[bytes, int]
-    kept: list[Content]  # the files that may still be completed
+    completable: list[Content]  # the files that may still be completed
     failed: FailedFiles
     # Whether the wanted chunks are manifest pieces; the data chunks are then not known yet.
     are_pieces: bool
@@ -339,10 +339,10 @@ def find_missing_that_fit(
 ) -> MissingChunks:
     """Find the missing chunks of the files that fit on disk; fail the others. Blocking."""
     found = find_missing(repository, contents, lost)
-    misfits = space.files_without_space(found.kept, found.wanted)
+    misfits = space.files_without_space(found.completable, found.wanted)
     if not misfits:
         return found
-    rest = find_missing(repository, [c for c in found.kept if c not in misfits], lost)
+    rest = find_missing(repository, [c for c in found.completable if c not in misfits], lost)
     return msgspec.structs.replace(rest, failed=found.failed | misfits | rest.failed)
 
 
