@@ -578,7 +578,7 @@ async def _split_applicable_plan(
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     failed: FailedFiles = {}
     whole: list[Content] = []
-    space = SpaceCheck(repository, plan.records)
+    space = SpaceCheck(repository, plan.cluster_record_contents)
     for group in group_by_size(plan.needed_contents):
         found = await blocking.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:

@@ -278,7 +278,13 @@ async def fetch_plan_contents(
         if item.delta_base
     }
     fetched = await fetch_contents(
-        repository, remote, contents, pasts, plan.local_contents, plan.records, progress=progress
+        repository,
+        remote,
+        contents,
+        pasts,
+        plan.local_contents,
+        plan.cluster_record_contents,
+        progress=progress,
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await blocking.run(exclude_failed_files, repository, plan, fetched.failed)

@@ -68,7 +68,7 @@ class PullPlan(msgspec.Struct, frozen=True):
         return {content: item.key for item in self.new_entries for content in item.contents}
 
     @property
-    def records(self) -> set[Content]:
+    def cluster_record_contents(self) -> set[Content]:
         """The needed files that are records of the cluster: small, and needed by every node."""
         ours = (item.contents for item in self.new_entries if is_system_key(item.key))
         return {

@@ -37,7 +37,12 @@ def test_everything_a_peer_has_arrives_page_by_page(
     report = cycle(ours, peer)
     assert files(ours) == WANTED
     assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
-    assert (report.entries_sent, report.changed, report.chunks, report.is_partial) == (25, 25, 23, False)
+    assert (report.entries_sent, report.changed, report.chunks, report.is_partial) == (
+        25,
+        25,
+        23,
+        False,
+    )
     assert (peer.count("/sync/diff"), peer.count("/sync/chunks")) == (3, 3)
 
 
@@ -87,7 +92,12 @@ def test_cycle_without_changes_costs_one_request_and_commits_nothing(
     second = cycle(ours, peer)
     forget_cursor(ours, peer)
     listed = cycle(ours, peer)
-    assert (second.entries_sent, second.changed, listed.entries_sent, listed.changed) == (0, 0, 1, 0)
+    assert (second.entries_sent, second.changed, listed.entries_sent, listed.changed) == (
+        0,
+        0,
+        1,
+        0,
+    )
     assert (ours.head.seq, len(peer.requests)) == (seq, 2)
 
 
