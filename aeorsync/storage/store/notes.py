@@ -1,13 +1,13 @@
 """Local records: values that a node stores for itself. Each is declared once, with a type.
 
-    _LAST = Note("life", "last", packed(int))                 a single record
-    _CURSORS = Notes("cursors", packed(CursorRecord))         one record per name
+    _LAST = LocalRecord("life", "last", msgpack_encoding(int))    a single record
+    _CURSORS = LocalRecordMap("cursors", as_json(CursorRecord))   one record per name
 
     _LAST.write(store, now_ms)
     _CURSORS.at(name).read(store)
 
 Local records do not replicate. Their names and encodings exist in released data folders, so
-neither may change.
+neither may change. The database table that holds them is called ``notes``.
 """
 
 from collections.abc import Callable
