@@ -75,10 +75,10 @@ class StorageSpace:
         """Raise `FullError` unless there is space for a whole file, before a client sends it."""
         self._compare(size, self.spare())
 
-    def _compare(self, size: int, spare: int) -> None:
-        if size > spare:
+    def _compare(self, size: int, available: int) -> None:
+        if size > available:
             self.is_pressed = True
-            raise FullError(f"{no_space_message(size, spare)}; {_ADVICE}; nothing was changed")
+            raise FullError(f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed")
 
     def lend(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
@@ -121,10 +121,10 @@ class DiskSpace(StorageSpace):
     def total(self) -> int:
         return Disk.of(self._folder).total
 
-    def _spare(self, barred: int) -> int:
+    def _spare(self, over_quota: int) -> int:
         disk = Disk.of(self._folder)
         missing = self._reserve.missing if self._keeps else 0
-        return max(0, disk.free - barred - missing - disk.part(KEPT))
+        return max(0, disk.free - over_quota - missing - disk.part(KEPT))
 
     def take(self, size: int) -> None:
         if size > self._credit:
@@ -220,11 +220,11 @@ def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableErr
     return kind(f"the disk refused a write: {error.strerror}; {kept}")
 
 
-def no_space_message(size: int, spare: int) -> str:
-    """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
+def no_space_message(size: int, available: int) -> str:
+    """Return the message for a file of ``size`` bytes when only ``available`` bytes are free."""
     return (
         f"not enough space on the disk of this node: {format_size(size)} needed, "
-        f"{format_size(spare)} free for files"
+        f"{format_size(available)} free for files"
     )
 
 
@@ -249,9 +249,9 @@ class Disk(msgspec.Struct, frozen=True):
             return cls(_UNLIMITED, _UNLIMITED)  # the next write reports the problem
         return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
 
-    def part(self, most: int) -> int:
-        """Return ``most`` bytes, or the disk's size divided by `SHARE` if that is less."""
-        return min(most, self.total // SHARE)
+    def part(self, max_bytes: int) -> int:
+        """Return ``max_bytes`` bytes, or the disk's size divided by `SHARE` if that is less."""
+        return min(max_bytes, self.total // SHARE)
 
 
 class Reserve:
