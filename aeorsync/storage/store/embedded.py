@@ -149,9 +149,9 @@ class EmbeddedStore(Records):
         if not gone:
             return {name: touched for name, touched, _ in rows}, {}
         # Compaction may have moved them since, and removed their pack.
-        places = self._find([name for name, _, _ in rows])
-        lost = {name: at for name, at in places.items() if at.pack in gone}
-        held = places.keys() - lost.keys()
+        locations = self._find([name for name, _, _ in rows])
+        lost = {name: at for name, at in locations.items() if at.pack in gone}
+        held = locations.keys() - lost.keys()
         return {name: touched for name, touched, _ in rows if name in held}, lost
 
     @may_use_reserve
@@ -199,7 +199,7 @@ class EmbeddedStore(Records):
 
     def _spared_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
-        unread = {_location(place).pack for place in UNREADABLE_CHUNKS.all(self).values()}
+        unread = {_location(location).pack for location in UNREADABLE_CHUNKS.all(self).values()}
         return unread | origin.returned_packs(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
@@ -208,30 +208,30 @@ class EmbeddedStore(Records):
 
     @may_use_reserve
     def quarantine(self, ids: Collection[bytes]) -> None:
-        places = self._locate(ids)
-        absent = [name for name in ids if name not in places]
-        damaged = {n: at for n, at in places.items() if not any(map(is_sound, self.peek([n])))}
+        locations = self._locate(ids)
+        absent = [name for name in ids if name not in locations]
+        damaged = {n: at for n, at in locations.items() if not any(map(is_sound, self.peek([n])))}
         self._mark_lost(damaged, absent)
 
     @may_use_reserve
-    def _mark_lost(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
+    def _mark_lost(self, locations: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
         """Remove chunks that are not at their indexed location, and record that location.
 
         Chunks that are ``absent`` from the index are also recorded as lost. Raises
         `UnavailableError` and changes nothing if the packs may be only temporarily unavailable.
         """
-        if places and not is_lost(self._packs.place()):
+        if locations and not is_lost(self._packs.place()):
             raise UnavailableError(f"{_AWAY}; nothing was changed")
-        self._pending.lose(places)
+        self._pending.lose(locations)
         with self._database.transaction() as db:
             # A chunk that is at another location by now stays in the index.
             db.executemany(
                 "DELETE FROM chunks WHERE id = ? AND pack = ? AND at = ?",
-                ((name, at.pack, at.at) for name, at in places.items()),
+                ((name, at.pack, at.at) for name, at in locations.items()),
             )
-            for name, at in places.items():
+            for name, at in locations.items():
                 write_note(db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at))
-            for name in (*places, *absent):
+            for name in (*locations, *absent):
                 write_note(db, LOST_CHUNKS.space, name.hex(), b"")
 
     def removal_blocker(self) -> str | None:
@@ -313,12 +313,12 @@ class EmbeddedStore(Records):
     @may_use_reserve
     def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
         notes = UNREADABLE_CHUNKS.all(self)
-        places = {
+        locations = {
             name: _location(notes[name.hex()])
             for name in self.missing({name for name in ids if name.hex() in notes})
         }
         return self._index_locations(
-            {n: at for n, at in places.items() if is_chunk_intact(self._packs, n, at)}
+            {n: at for n, at in locations.items() if is_chunk_intact(self._packs, n, at)}
         )
 
     @may_use_reserve
@@ -393,14 +393,14 @@ class EmbeddedStore(Records):
         """Return the chunks that can be read, and the locations of those that cannot."""
         read: dict[bytes, StoredChunk] = {}
         failed: dict[bytes, Location] = {}
-        places = self._locate(set(ids))
-        while places:
-            found, bad = self._packs.read_all(places)
+        locations = self._locate(set(ids))
+        while locations:
+            found, bad = self._packs.read_all(locations)
             read |= found
             # Compaction may have moved a chunk since its lookup; then it is read at its new place.
             now = self._locate(bad) if bad else {}
-            failed |= {name: at for name, at in now.items() if at == places[name]}
-            places = {name: at for name, at in now.items() if name not in failed}
+            failed |= {name: at for name, at in now.items() if at == locations[name]}
+            locations = {name: at for name, at in now.items() if name not in failed}
         return read, failed
 
     def _locate(self, ids: Collection[bytes]) -> dict[bytes, Location]:
