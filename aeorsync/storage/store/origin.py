@@ -185,9 +185,9 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
     holds the write lock.
     """
     sizes = packs.sizes()
-    known, away = _SIZES.read(store), AWAY.read(store) or {}
-    back = find_grown_packs(away, sizes)
-    for number in away:
+    known, missing = _SIZES.read(store), AWAY.read(store) or {}
+    back = find_grown_packs(missing, sizes)
+    for number in missing:
         packs.seal(number)
     least = dict(known or {})
     least[packs.indexed[0]] = max(packs.indexed[1], least.get(packs.indexed[0], 0))
@@ -199,10 +199,10 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
             packs.reopen(number)
             insert_locations(db, dict(packs.records(number)), now_ms, is_newest=False)
         lost = _drop_truncated_chunks(db, sizes)
-        away |= {number: sizes.get(number, 0) for number in back | lost}
+        missing |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
             write_note(db, *PACKS_MISSING_SINCE.row(now_ms))
-        write_note(db, *AWAY.row(away))
+        write_note(db, *AWAY.row(missing))
         write_note(db, *_SIZES.row(sizes))
     if lost:
         _log.error(
@@ -212,13 +212,13 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
 
 def returned_packs(store: NoteStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
-    away = AWAY.read(store)
-    return find_grown_packs(away, packs.sizes()) if away else set()
+    missing = AWAY.read(store)
+    return find_grown_packs(missing, packs.sizes()) if missing else set()
 
 
-def find_grown_packs(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
+def find_grown_packs(missing: dict[int, int], sizes: dict[int, int]) -> set[int]:
     """Return the packs that are longer than the size recorded in `AWAY`."""
-    return {number for number, size in away.items() if sizes.get(number, 0) > size}
+    return {number for number, size in missing.items() if sizes.get(number, 0) > size}
 
 
 def record_pack_sizes(store: NoteStore, packs: Packs) -> None:
