@@ -130,7 +130,7 @@ class Database:
         try:
             self.writer = self._connect()
             self._file = _file_identity(path)
-            self._prepare()
+            self._initialize_schema()
         except sqlite3.Error as error:
             problem = _convert_error(error, "open the database")
             raise type(problem)(f"{path}: {problem.message}") from error
@@ -253,7 +253,7 @@ class Database:
             raise
         return connection
 
-    def _prepare(self) -> None:
+    def _initialize_schema(self) -> None:
         version = self.writer.execute("PRAGMA user_version").fetchone()[0]
         if version == 0:
             self.writer.execute(f"PRAGMA page_size={_PAGE_SIZE}")
