@@ -167,7 +167,7 @@ class SpaceCheck:
             self.smallest_space_needed = min(self.smallest_space_needed or need, need)
             # Garbage and old versions may be using the space, as when a client's upload is
             # rejected.
-            self._repository.store.disk_space.is_pressed = True
+            self._repository.store.disk_space.is_under_pressure = True
         return found
 
     def reject_incomplete(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:

@@ -186,7 +186,7 @@ class GarbageCollector:
                 min(since, now_ms), min(max(since, plan.replaced_since), now_ms)
             )
             record_cutoffs(self._repository, kept)
-            disk_space.is_pressed = False
+            disk_space.is_under_pressure = False
             try:
                 found = run.collect()
             finally:

@@ -58,7 +58,7 @@ class StorageSpace:
     def __init__(self) -> None:
         # Whether a write or file was rejected for lack of space, or chunks were released with
         # `Store.release_chunks`, since the last garbage collection.
-        self.is_pressed = False
+        self.is_under_pressure = False
 
     def spare(self) -> int:
         """Return the number of bytes that files may still take."""
@@ -77,7 +77,7 @@ class StorageSpace:
 
     def _compare(self, size: int, available: int) -> None:
         if size > available:
-            self.is_pressed = True
+            self.is_under_pressure = True
             raise FullError(f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed")
 
     def lend(self, work: Callable[[], T]) -> T:
@@ -92,8 +92,8 @@ class StorageSpace:
 
     @property
     def is_short(self) -> bool:
-        """Whether there is no space left for files, or `is_pressed` is set."""
-        return self.is_pressed or not self.spare()
+        """Whether there is no space left for files, or `is_under_pressure` is set."""
+        return self.is_under_pressure or not self.spare()
 
 
 class DiskSpace(StorageSpace):
@@ -140,7 +140,7 @@ class DiskSpace(StorageSpace):
 
     def note_refusal(self) -> None:
         """Record that the system refused a write for lack of space."""
-        self.is_pressed = True
+        self.is_under_pressure = True
         self._credit = 0
         if self._spare(0):
             # The disk has free space, so most likely a quota refused the write. Quotas cannot be

@@ -166,7 +166,7 @@ class EmbeddedStore(Records):
         return unknown
 
     def release_chunks(self, ids: Collection[bytes]) -> None:
-        self.disk_space.is_pressed = True
+        self.disk_space.is_under_pressure = True
         with self._touched_lock:
             # Just too old for garbage collection to spare, but too recent for `touch` to update.
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - FULL_DISK_GRACE_MS - 1))

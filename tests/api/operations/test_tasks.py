@@ -242,7 +242,7 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
 ) -> None:
     counts = []
     for _ in range(18):
-        call.repository.store.disk_space.is_pressed = True
+        call.repository.store.disk_space.is_under_pressure = True
         counts.append((await passing(120_000)).count(GC_DISK_FULL_SCHEDULE_ID))
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 

@@ -149,7 +149,7 @@ def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
     put(theirs, "/file", noise(20_000))
     ours.store.disk_space = SmallRoom(10_000)
     assert cycle(ours, peer).space_needed > 0
-    assert ours.store.disk_space.is_pressed
+    assert ours.store.disk_space.is_under_pressure
 
 
 def test_partial_download_is_released_when_other_writes_fill_the_disk(
@@ -160,7 +160,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
     ours.store.disk_space = SmallRoom(20 * MIB, truly=5 * MIB)
     report = cycle(ours, peer)
     assert report.space_needed > 0
-    assert ours.store.disk_space.is_pressed
+    assert ours.store.disk_space.is_under_pressure
     wall = FakeClock()
     wall.now += FULL_DISK_GRACE_MS
     assert GarbageCollector(ours, wall).run().chunk_bytes > MIB
