@@ -188,7 +188,7 @@ class SearchService:
 
     async def _step(self) -> bool:
         """Do one step, then pause; return whether there is more to do."""
-        if not self._repository.store.disk_space.spare():
+        if not self._repository.store.disk_space.available_bytes():
             # Files take priority. Deleting the index frees no space while the index is open.
             await blocking.run(self._worker.stop)
             await asyncio.sleep(_IDLE_TIMEOUT_S)

@@ -25,7 +25,7 @@ class SmallRoom(StorageSpace):
         self.free = free
         self.truly = truly
 
-    def spare(self) -> int:
+    def available_bytes(self) -> int:
         return self.free
 
     def take(self, size: int) -> None:

@@ -524,7 +524,7 @@ def _drop_oversized(
     repository: Repository, part: AeordbBatch, sizes: dict[bytes, int], missing: set[bytes]
 ) -> None:
     """Report files that exceed the free disk space as problems, and skip them."""
-    spare = repository.store.disk_space.spare()
+    spare = repository.store.disk_space.available_bytes()
 
     def why(_: ReportedState, file: _File) -> str | None:
         nonlocal spare

@@ -148,7 +148,7 @@ class PropertySerializer:
     def _disk(self) -> tuple[int, int]:
         """The free and the used bytes of the disk."""
         room = self._node.repository.store.disk_space
-        free = room.spare()
+        free = room.available_bytes()
         return free, max(0, room.total() - free)
 
     def _quota_bytes(self, resource: Resource, which: int) -> str | None:

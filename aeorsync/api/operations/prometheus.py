@@ -89,7 +89,7 @@ def render(
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge(
-            "room_bytes", "Bytes still available for files.", repository.store.disk_space.spare()
+            "room_bytes", "Bytes still available for files.", repository.store.disk_space.available_bytes()
         ),
         *_counter_families(counters),
     )

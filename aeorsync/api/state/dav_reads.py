@@ -47,7 +47,7 @@ class DavReads:
         self.pending.discard(self._committed)
         batch = self.pending.batch()
         # The last space of a full disk is for deletions and garbage collection.
-        if not batch or not await blocking.run(self._repository.store.disk_space.spare):
+        if not batch or not await blocking.run(self._repository.store.disk_space.available_bytes):
             return
         try:
             await blocking.await_result(self._repository.commit(partial(save_batch, batch)))

@@ -151,7 +151,7 @@ class SpaceCheck:
 
         ``wanted`` has the size of each chunk that the files lack.
         """
-        spare = self._repository.store.disk_space.spare()
+        spare = self._repository.store.disk_space.available_bytes()
         self.has_only_cluster_records = False
         if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
             return {}

@@ -112,7 +112,7 @@ def plan_eviction(
     """
     disk_space = repository.store.disk_space
     total, held = disk_space.total(), repository.store.sizes().chunk_bytes
-    lacking = total // _FREE_SPACE_DIVISOR - disk_space.spare() if disk_space.is_short else 0
+    lacking = total // _FREE_SPACE_DIVISOR - disk_space.available_bytes() if disk_space.is_short else 0
     if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
@@ -249,7 +249,7 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
     disk_space = repository.store.disk_space
-    is_full = disk_space.spare() < disk_space.total() // _FREE_SPACE_DIVISOR
+    is_full = disk_space.available_bytes() < disk_space.total() // _FREE_SPACE_DIVISOR
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of "

@@ -60,7 +60,7 @@ class StorageSpace:
         # `Store.release_chunks`, since the last garbage collection.
         self.is_under_pressure = False
 
-    def spare(self) -> int:
+    def available_bytes(self) -> int:
         """Return the number of bytes that files may still take."""
         return sys.maxsize
 
@@ -73,7 +73,7 @@ class StorageSpace:
 
     def require(self, size: int) -> None:
         """Raise `FullError` unless there is space for a whole file, before a client sends it."""
-        self._compare(size, self.spare())
+        self._compare(size, self.available_bytes())
 
     def _compare(self, size: int, available: int) -> None:
         if size > available:
@@ -93,7 +93,7 @@ class StorageSpace:
     @property
     def is_short(self) -> bool:
         """Whether there is no space left for files, or `is_under_pressure` is set."""
-        return self.is_under_pressure or not self.spare()
+        return self.is_under_pressure or not self.available_bytes()
 
 
 class DiskSpace(StorageSpace):
@@ -115,7 +115,7 @@ class DiskSpace(StorageSpace):
         self._barred_until = 0.0
         self._doubt_s = _QUOTA_BACKOFF_S
 
-    def spare(self) -> int:
+    def available_bytes(self) -> int:
         return self._spare(self._barred if self._wall.monotonic() < self._barred_until else 0)
 
     def total(self) -> int:

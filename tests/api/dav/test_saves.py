@@ -361,7 +361,7 @@ def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
 ) -> None:
     before = call.repository.head
     with monkeypatch.context() as patch:
-        patch.setattr(call.repository.store.disk_space, "spare", lambda: 0)
+        patch.setattr(call.repository.store.disk_space, "available_bytes", lambda: 0)
         call.run(call.here.node.files.dav_reads.flush())
     assert call.repository.head == before
     send(dav, [WRITE])

@@ -152,13 +152,13 @@ def test_space_beyond_a_quota_does_not_count_as_free(
     disk = Disk(total=1000 * MIB, free=500 * MIB)
     monkeypatch.setattr(Disk, "of", lambda _: disk)
     found = DiskSpace(tmp_path, clock)
-    assert found.spare() > 400 * MIB
+    assert found.available_bytes() > 400 * MIB
     found.note_refusal()
-    assert found.spare() == 0
+    assert found.available_bytes() == 0
     disk = Disk(total=1000 * MIB, free=600 * MIB)  # space was freed
-    assert 60 * MIB < found.spare() <= 100 * MIB
+    assert 60 * MIB < found.available_bytes() <= 100 * MIB
     clock.now += 3_600_000  # the quota may have been raised
-    assert found.spare() > 500 * MIB
+    assert found.available_bytes() > 500 * MIB
 
 
 def test_reserve_is_released_when_a_quota_is_exceeded(
@@ -186,7 +186,7 @@ def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found = DiskSpace(tmp_path / "gone", FakeClock())
     found.take(MIB)
     found.keep()
-    assert found.spare() > 1 << 50
+    assert found.available_bytes() > 1 << 50
 
 
 @pytest.mark.parametrize(
