@@ -93,7 +93,7 @@ class PlainRepository:
 
     def _space_checker(self, *, is_ours: bool) -> Callable[[int], None]:
         """Return the free-space check for an upload. The node's own records are not checked."""
-        return (lambda _: None) if is_ours else self._store.disk_space.take
+        return (lambda _: None) if is_ours else self._store.disk_space.claim_bytes
 
     # The feed
 

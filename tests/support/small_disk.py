@@ -28,7 +28,7 @@ class SmallRoom(StorageSpace):
     def available_bytes(self) -> int:
         return self.free
 
-    def take(self, size: int) -> None:
+    def claim_bytes(self, size: int) -> None:
         if self.truly is not None and size > self.truly:
             self.free = self.truly = 0
             raise FullError("others were faster")

@@ -253,7 +253,7 @@ async def _receive(call: Call, path: Path) -> None:
     size, waiting = 0, bytearray()
 
     def write(data: bytes) -> None:
-        room.take(len(data))
+        room.claim_bytes(len(data))
         file.write(data)
 
     file = await blocking.run(path.open, "xb")

@@ -68,7 +68,7 @@ class StorageSpace:
         """Return the size of the disk in bytes."""
         return sys.maxsize
 
-    def take(self, size: int) -> None:
+    def claim_bytes(self, size: int) -> None:
         """Raise `FullError` unless there is space for the next ``size`` bytes of files."""
 
     def require(self, size: int) -> None:
@@ -126,7 +126,7 @@ class DiskSpace(StorageSpace):
         missing = self._reserve.missing if self._keeps else 0
         return max(0, disk.free - over_quota - missing - disk.part(KEPT))
 
-    def take(self, size: int) -> None:
+    def claim_bytes(self, size: int) -> None:
         if size > self._credit:
             self._credit = 0
             # Ignore a suspected quota here, because the write shows whether it still applies.

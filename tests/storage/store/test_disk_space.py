@@ -184,7 +184,7 @@ def test_reserve_is_released_when_a_quota_is_exceeded(
 
 def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found = DiskSpace(tmp_path / "gone", FakeClock())
-    found.take(MIB)
+    found.claim_bytes(MIB)
     found.keep()
     assert found.available_bytes() > 1 << 50
 
