@@ -73,9 +73,9 @@ class StorageSpace:
 
     def require(self, size: int) -> None:
         """Raise `FullError` unless there is space for a whole file, before a client sends it."""
-        self._compare(size, self.available_bytes())
+        self._require_fit(size, self.available_bytes())
 
-    def _compare(self, size: int, available: int) -> None:
+    def _require_fit(self, size: int, available: int) -> None:
         if size > available:
             self.is_under_pressure = True
             raise FullError(f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed")
@@ -130,7 +130,7 @@ class DiskSpace(StorageSpace):
         if size > self._credit:
             self._credit = 0
             # Ignore a suspected quota here, because the write shows whether it still applies.
-            self._compare(size, self._spare(0))
+            self._require_fit(size, self._spare(0))
             self._credit = max(size, min(_CREDIT, self.step()))
         self._credit -= size
 
