@@ -151,7 +151,7 @@ class Compaction:
         failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
-            locations = self.disk_space.lend(lambda: self.packs.append(chunks)) if good else []
+            locations = self.disk_space.run_with_reserve(lambda: self.packs.append(chunks)) if good else []
         except OSError as error:
             raise refused(error, "nothing was lost") from error
         moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, locations, strict=True)}
@@ -160,7 +160,7 @@ class Compaction:
             if self.packs.failures != failures:
                 # Another thread's fsync failed in between, so the copies may be lost.
                 raise UnavailableError("the disk failed to store a copy durably; nothing was lost")
-            self.disk_space.lend(lambda: self._update_locations(moves))
+            self.disk_space.run_with_reserve(lambda: self._update_locations(moves))
         return list(bad)
 
     def _update_locations(self, moves: dict[bytes, tuple[Location, Location]]) -> None:

@@ -80,7 +80,7 @@ class StorageSpace:
             self.is_under_pressure = True
             raise FullError(f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed")
 
-    def lend(self, work: Callable[[], T]) -> T:
+    def run_with_reserve(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
 
         On a full disk, `DiskSpace` runs it again with a part of the reserve.
@@ -164,7 +164,7 @@ class DiskSpace(StorageSpace):
             with self._lock:
                 self._reserve.grow()
 
-    def lend(self, work: Callable[[], T]) -> T:
+    def run_with_reserve(self, work: Callable[[], T]) -> T:
         """Run ``work``. While the disk is full, release part of the reserve and retry."""
         while True:
             try:
@@ -204,7 +204,7 @@ def may_use_reserve(method: Callable[Concatenate[S, P], T]) -> Callable[Concaten
 
     @wraps(method)
     def call(self: S, /, *args: P.args, **options: P.kwargs) -> T:
-        return self.disk_space.lend(lambda: method(self, *args, **options))
+        return self.disk_space.run_with_reserve(lambda: method(self, *args, **options))
 
     return call
 

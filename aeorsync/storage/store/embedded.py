@@ -92,14 +92,14 @@ class EmbeddedStore(Records):
             self.disk_space = DiskSpace(folder, self._wall)
             origin.require_own_log(self._file)
             self.disk_space.last = partial(truncate_uncommitted_offline, folder)
-            self._database = self.disk_space.lend(partial(Database, self._file))
+            self._database = self.disk_space.run_with_reserve(partial(Database, self._file))
             undo.callback(self._database.close)
             self.disk_space.relief = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.disk_space.last = partial(truncate_uncommitted, self._packs, self._database.rows)
-            self._head = self.disk_space.lend(lambda: self._read_head(first_head))
-            self.disk_space.lend(self._reconcile_packs)
-            self.disk_space.lend(lambda: origin.begin(self, folder))
+            self._head = self.disk_space.run_with_reserve(lambda: self._read_head(first_head))
+            self.disk_space.run_with_reserve(self._reconcile_packs)
+            self.disk_space.run_with_reserve(lambda: origin.begin(self, folder))
             origin.mark_log(self._database, self._file)
             kept = KEPT.read(self)
             undo.pop_all()
@@ -299,7 +299,7 @@ class EmbeddedStore(Records):
         if dry_run:
             return compaction.estimate(garbage)
         with suppress(UnavailableError):  # on a full disk, these packs are only spared
-            self.disk_space.lend(self._index_returned_packs)
+            self.disk_space.run_with_reserve(self._index_returned_packs)
         compaction.seal(garbage)
         self.flush()
         with self._database.write_lock, self._pending.put_lock:

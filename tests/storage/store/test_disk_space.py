@@ -177,9 +177,9 @@ def test_reserve_is_released_when_a_quota_is_exceeded(
         return "done"
 
     with pytest.raises(UnavailableError):
-        found.lend(work)  # space is free, so the cause is different
+        found.run_with_reserve(work)  # space is free, so the cause is different
     monkeypatch.setattr(os, "posix_fallocate", over)
-    assert found.lend(work) == "done"
+    assert found.run_with_reserve(work) == "done"
 
 
 def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
