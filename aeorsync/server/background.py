@@ -215,7 +215,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             _MAX_SURPLUS_GC_PAUSE_S,
         )
         while True:
-            await blocking.run(node.repository.store.disk_space.keep)
+            await blocking.run(node.repository.store.disk_space.maintain_reserve)
             await disk_full.submit_if_due()
             await surplus.submit_if_due()
             await asyncio.sleep(poll_s)

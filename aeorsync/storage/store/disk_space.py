@@ -87,7 +87,7 @@ class StorageSpace:
         """
         return work()
 
-    def keep(self) -> None:
+    def maintain_reserve(self) -> None:
         """Restore the reserve if there is space. Call this regularly."""
 
     @property
@@ -151,7 +151,7 @@ class DiskSpace(StorageSpace):
 
     # The reserve
 
-    def keep(self) -> None:
+    def maintain_reserve(self) -> None:
         self._keeps = True
         with self._lock:
             disk, missing = Disk.of(self._folder), self._reserve.missing

@@ -54,7 +54,7 @@ def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
 def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     node: Repository, small: Path, clock: FakeClock
 ) -> None:
-    node.store.disk_space.keep()
+    node.store.disk_space.maintain_reserve()
     for number in range(100):
         put(node, f"/f{number}", noise(60_000, number))
     put_large(node, "/kept", kept := noise(2 * MIB))
@@ -98,7 +98,7 @@ def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
 
 def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
     with closing(open_repository(small / "data")) as node:
-        node.store.disk_space.keep()
+        node.store.disk_space.maintain_reserve()
         put(node, "/a", b"a")
         fill(small / "others")
     fill(small / "others")
@@ -107,7 +107,7 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
         assert files(node) == {"/a": b"a"}
         remove(node, "/a")
         empty(small / "others")
-        node.store.disk_space.keep()
+        node.store.disk_space.maintain_reserve()
         put(node, "/b", noise(MIB))
     assert (small / "data" / "reserve").stat().st_size == Disk.of(small).total // 32
 
@@ -165,7 +165,7 @@ def test_reserve_is_released_when_a_quota_is_exceeded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     found = DiskSpace(tmp_path, FakeClock())
-    found.keep()
+    found.maintain_reserve()
     held = (tmp_path / "reserve").stat().st_size
 
     def over(*_: object) -> None:
@@ -185,7 +185,7 @@ def test_reserve_is_released_when_a_quota_is_exceeded(
 def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found = DiskSpace(tmp_path / "gone", FakeClock())
     found.claim_bytes(MIB)
-    found.keep()
+    found.maintain_reserve()
     assert found.available_bytes() > 1 << 50
 
 
