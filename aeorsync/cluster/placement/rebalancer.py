@@ -303,7 +303,7 @@ class HistoryFetcher:
 
     def _find_missing_contents(self) -> list[Content]:
         found: dict[Content, bytes] = {}
-        if self._repository.store.disk_space.is_short:
+        if self._repository.store.disk_space.is_low:
             return []
         with closing(lacking_past(self._repository)) as steps:
             for some in steps:

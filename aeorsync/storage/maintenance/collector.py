@@ -156,9 +156,9 @@ class GarbageCollector:
             now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space
             is_limited = self._repository.placement.is_limited
             before, garbage = now_ms - GRACE_MS, REWRITE_THRESHOLD
-            if deleted or disk_space.is_short:
+            if deleted or disk_space.is_low:
                 garbage = FULL_DISK_THRESHOLD
-            if disk_space.is_short or (deleted and not is_limited):
+            if disk_space.is_low or (deleted and not is_limited):
                 # Uploads that began before this process started cannot still be in progress.
                 ran_ms = int((self._wall.monotonic() - self._created_s) * 1000)
                 before = now_ms - min(FULL_DISK_GRACE_MS, ran_ms)

@@ -108,7 +108,7 @@ class Compaction:
                 self._list_indexed_chunks(number), lambda it: it[1].stored, step
             ):
                 bad += self._move(batch)
-                if self.disk_space.is_short and not bad:
+                if self.disk_space.is_low and not bad:
                     self._truncate(number)
                 if not should_continue():
                     break

@@ -91,7 +91,7 @@ class StorageSpace:
         """Restore the reserve if there is space. Call this regularly."""
 
     @property
-    def is_short(self) -> bool:
+    def is_low(self) -> bool:
         """Whether there is no space left for files, or `is_under_pressure` is set."""
         return self.is_under_pressure or not self.available_bytes()
 
