@@ -102,7 +102,7 @@ class DiskSpace(StorageSpace):
     def __init__(self, folder: Path, wall: WallClock) -> None:
         super().__init__()
         # Called after a part of the reserve was given to the database.
-        self.relief: Callable[[], object] = lambda: None
+        self.on_reserve_released: Callable[[], object] = lambda: None
         # Called when the reserve is exhausted; frees other space and returns the bytes freed.
         self.last: Callable[[], int] = lambda: 0
         self._folder = folder
@@ -187,7 +187,7 @@ class DiskSpace(StorageSpace):
             if not self._reserve.release_part():
                 return False
         _log.warning("the disk is full: the database is using its reserve", disk=str(self._folder))
-        self.relief()
+        self.on_reserve_released()
         return True
 
 

@@ -94,7 +94,7 @@ class EmbeddedStore(Records):
             self.disk_space.last = partial(truncate_uncommitted_offline, folder)
             self._database = self.disk_space.run_with_reserve(partial(Database, self._file))
             undo.callback(self._database.close)
-            self.disk_space.relief = self._database.checkpoint_wal
+            self.disk_space.on_reserve_released = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.disk_space.last = partial(truncate_uncommitted, self._packs, self._database.rows)
             self._head = self.disk_space.run_with_reserve(lambda: self._read_head(first_head))
