@@ -109,7 +109,7 @@ class DiskSpace(StorageSpace):
         self._wall = wall
         self._reserve = Reserve(folder)
         self._lock = threading.Lock()
-        self._keeps = False
+        self._maintains_reserve = False
         self._credit = 0
         self._barred = 0
         self._barred_until = 0.0
@@ -123,7 +123,7 @@ class DiskSpace(StorageSpace):
 
     def _spare(self, over_quota: int) -> int:
         disk = Disk.of(self._folder)
-        missing = self._reserve.missing if self._keeps else 0
+        missing = self._reserve.missing if self._maintains_reserve else 0
         return max(0, disk.free - over_quota - missing - disk.part(KEPT))
 
     def claim_bytes(self, size: int) -> None:
@@ -152,7 +152,7 @@ class DiskSpace(StorageSpace):
     # The reserve
 
     def maintain_reserve(self) -> None:
-        self._keeps = True
+        self._maintains_reserve = True
         with self._lock:
             disk, missing = Disk.of(self._folder), self._reserve.missing
             if missing and disk.free > missing + disk.part(KEPT) // 2:
@@ -160,7 +160,7 @@ class DiskSpace(StorageSpace):
 
     def save(self) -> None:
         """Restore the reserve using the space freed by closing the database."""
-        if self._keeps:
+        if self._maintains_reserve:
             with self._lock:
                 self._reserve.grow()
 
