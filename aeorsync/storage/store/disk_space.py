@@ -113,7 +113,7 @@ class DiskSpace(StorageSpace):
         self._credit = 0
         self._over_quota_bytes = 0
         self._over_quota_until = 0.0
-        self._doubt_s = _QUOTA_BACKOFF_S
+        self._quota_backoff_s = _QUOTA_BACKOFF_S
 
     def available_bytes(self) -> int:
         return self._spare(self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0)
@@ -146,8 +146,8 @@ class DiskSpace(StorageSpace):
             # The disk has free space, so most likely a quota refused the write. Quotas cannot be
             # read. For a while, only space that becomes free from now on counts as free.
             self._over_quota_bytes = Disk.of(self._folder).free
-            self._over_quota_until = self._wall.monotonic() + self._doubt_s
-            self._doubt_s = min(2 * self._doubt_s, _MAX_QUOTA_BACKOFF_S)
+            self._over_quota_until = self._wall.monotonic() + self._quota_backoff_s
+            self._quota_backoff_s = min(2 * self._quota_backoff_s, _MAX_QUOTA_BACKOFF_S)
 
     # The reserve
 
