@@ -33,7 +33,7 @@ _CREDIT: Final = 8 << 20
 _STEPS: Final = 8
 _QUOTA_BACKOFF_S: Final = 5.0
 _MAX_QUOTA_BACKOFF_S: Final = 600.0
-"""Initial and maximum seconds for which a suspected quota is assumed. See `note_refusal`."""
+"""Initial and maximum seconds for which a suspected quota is assumed. See `record_full_disk`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
     "the node keeps its files and their last good versions, and accepts uploads again once an"
@@ -138,7 +138,7 @@ class DiskSpace(StorageSpace):
         """Return the number of bytes that compaction may copy at a time."""
         return Disk.of(self._folder).part(KEPT) // _STEPS
 
-    def note_refusal(self) -> None:
+    def record_full_disk(self) -> None:
         """Record that the system refused a write for lack of space."""
         self.is_under_pressure = True
         self._credit = 0

@@ -456,7 +456,7 @@ class Pending:
                 places = self._packs.append(chunks)
             except OSError as error:
                 if is_full(error):
-                    self._room.note_refusal()
+                    self._room.record_full_disk()
                 raise refused(error) from error
             with self._lock:
                 for chunk, place in zip(chunks, places, strict=True):

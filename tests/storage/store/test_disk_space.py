@@ -153,7 +153,7 @@ def test_space_beyond_a_quota_does_not_count_as_free(
     monkeypatch.setattr(Disk, "of", lambda _: disk)
     found = DiskSpace(tmp_path, clock)
     assert found.available_bytes() > 400 * MIB
-    found.note_refusal()
+    found.record_full_disk()
     assert found.available_bytes() == 0
     disk = Disk(total=1000 * MIB, free=600 * MIB)  # space was freed
     assert 60 * MIB < found.available_bytes() <= 100 * MIB
