@@ -119,10 +119,10 @@ class DiskSpace(StorageSpace):
         return self._spare(self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0)
 
     def total(self) -> int:
-        return Disk.of(self._folder).total
+        return Disk.for_folder(self._folder).total
 
     def _spare(self, over_quota: int) -> int:
-        disk = Disk.of(self._folder)
+        disk = Disk.for_folder(self._folder)
         missing = self._reserve.missing if self._maintains_reserve else 0
         return max(0, disk.free - over_quota - missing - disk.part(KEPT))
 
@@ -136,7 +136,7 @@ class DiskSpace(StorageSpace):
 
     def step(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
-        return Disk.of(self._folder).part(KEPT) // _STEPS
+        return Disk.for_folder(self._folder).part(KEPT) // _STEPS
 
     def record_full_disk(self) -> None:
         """Record that the system refused a write for lack of space."""
@@ -145,7 +145,7 @@ class DiskSpace(StorageSpace):
         if self._spare(0):
             # The disk has free space, so most likely a quota refused the write. Quotas cannot be
             # read. For a while, only space that becomes free from now on counts as free.
-            self._over_quota_bytes = Disk.of(self._folder).free
+            self._over_quota_bytes = Disk.for_folder(self._folder).free
             self._over_quota_until = self._wall.monotonic() + self._quota_backoff_s
             self._quota_backoff_s = min(2 * self._quota_backoff_s, _MAX_QUOTA_BACKOFF_S)
 
@@ -154,7 +154,7 @@ class DiskSpace(StorageSpace):
     def maintain_reserve(self) -> None:
         self._maintains_reserve = True
         with self._lock:
-            disk, missing = Disk.of(self._folder), self._reserve.missing
+            disk, missing = Disk.for_folder(self._folder), self._reserve.missing
             if missing and disk.free > missing + disk.part(KEPT) // 2:
                 self._reserve.grow()
 
@@ -241,7 +241,7 @@ class Disk(msgspec.Struct, frozen=True):
     free: int
 
     @classmethod
-    def of(cls, folder: Path) -> "Disk":
+    def for_folder(cls, folder: Path) -> "Disk":
         """Return the file system of a folder."""
         try:
             found = os.statvfs(folder)
@@ -277,7 +277,7 @@ class Reserve:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, Disk.of(self._folder).part(SIZE) - self.held)
+        return max(0, Disk.for_folder(self._folder).part(SIZE) - self.held)
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
@@ -291,7 +291,7 @@ class Reserve:
         """Release one part of the reserve. Return False if nothing is left."""
         held = self.held
         if held:
-            part = Disk.of(self._folder).part(SIZE) // _PARTS
+            part = Disk.for_folder(self._folder).part(SIZE) // _PARTS
             self._resize(held, max(0, held - max(part, 1)))
         return bool(held)
 

@@ -46,7 +46,7 @@ def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
 ) -> None:
     with pytest.raises(FullError, match=r"free for files; .*frees space.*; nothing was changed"):
         put_large(node, "/big", noise(34 * MIB))
-    assert Disk.of(small).free > 500_000
+    assert Disk.for_folder(small).free > 500_000
     put(node, "/record", b"r")
     assert files(node) == {"/record": b"r"}
 
@@ -102,14 +102,14 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
         put(node, "/a", b"a")
         fill(small / "others")
     fill(small / "others")
-    assert Disk.of(small).free == 0
+    assert Disk.for_folder(small).free == 0
     with closing(open_repository(small / "data")) as node:
         assert files(node) == {"/a": b"a"}
         remove(node, "/a")
         empty(small / "others")
         node.store.disk_space.maintain_reserve()
         put(node, "/b", noise(MIB))
-    assert (small / "data" / "reserve").stat().st_size == Disk.of(small).total // 32
+    assert (small / "data" / "reserve").stat().st_size == Disk.for_folder(small).total // 32
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
@@ -150,7 +150,7 @@ def test_space_beyond_a_quota_does_not_count_as_free(
     clock: FakeClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = Disk(total=1000 * MIB, free=500 * MIB)
-    monkeypatch.setattr(Disk, "of", lambda _: disk)
+    monkeypatch.setattr(Disk, "for_folder", lambda _: disk)
     found = DiskSpace(tmp_path, clock)
     assert found.available_bytes() > 400 * MIB
     found.record_full_disk()
