@@ -267,7 +267,7 @@ class Reserve:
         self._path = folder / "reserve"
 
     @property
-    def held(self) -> int:
+    def size(self) -> int:
         """Size of the reserve now, in bytes."""
         try:
             return self._path.stat().st_size
@@ -277,11 +277,11 @@ class Reserve:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, Disk.for_folder(self._folder).part(SIZE) - self.held)
+        return max(0, Disk.for_folder(self._folder).part(SIZE) - self.size)
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
-        held, missing = self.held, self.missing
+        held, missing = self.size, self.missing
         for part in range(_PARTS if missing else 0):
             with suppress(OSError):
                 self._resize(held, held + (missing >> part))
@@ -289,7 +289,7 @@ class Reserve:
 
     def release_part(self) -> bool:
         """Release one part of the reserve. Return False if nothing is left."""
-        held = self.held
+        held = self.size
         if held:
             part = Disk.for_folder(self._folder).part(SIZE) // _PARTS
             self._resize(held, max(0, held - max(part, 1)))
@@ -297,7 +297,7 @@ class Reserve:
 
     def is_needed(self) -> bool:
         """Whether the disk or quota is full, tested by briefly growing the reserve."""
-        held = self.held
+        held = self.size
         try:
             self._resize(held, held + _PROBE)
             self._resize(held + _PROBE, held)
