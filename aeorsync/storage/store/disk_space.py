@@ -180,7 +180,7 @@ class DiskSpace(StorageSpace):
             return True
         with self._lock:
             # For a write that a quota refused, SQLite reports only a general error.
-            return isinstance(error, UnavailableError) and self._reserve.is_needed()
+            return isinstance(error, UnavailableError) and self._reserve.probe_disk_full()
 
     def _release_reserve(self) -> bool:
         with self._lock:
@@ -295,7 +295,7 @@ class Reserve:
             self._resize(held, max(0, held - max(part, 1)))
         return bool(held)
 
-    def is_needed(self) -> bool:
+    def probe_disk_full(self) -> bool:
         """Whether the disk or quota is full, tested by briefly growing the reserve."""
         held = self.size
         try:
