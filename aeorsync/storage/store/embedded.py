@@ -125,14 +125,14 @@ class EmbeddedStore(Records):
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
         unknown = self._pending.without(ids)
-        return unknown.difference(self._held(unknown)[0]) if unknown else unknown
+        return unknown.difference(self._look_up_indexed(unknown)[0]) if unknown else unknown
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
         unknown = self._pending.without(ids)
         if not unknown:
             return unknown
         now_ms = self._wall.now_ms()
-        held, lost = self._held(unknown)
+        held, lost = self._look_up_indexed(unknown)
         if lost:
             # The caller is about to depend on these chunks instead of uploading them again.
             self._mark_lost(lost)
@@ -142,7 +142,7 @@ class EmbeddedStore(Records):
                 self._touched.update(stale)
         return unknown.difference(held)
 
-    def _held(self, ids: Collection[bytes]) -> tuple[dict[bytes, int], dict[bytes, Location]]:
+    def _look_up_indexed(self, ids: Collection[bytes]) -> tuple[dict[bytes, int], dict[bytes, Location]]:
         """Return touch times of indexed chunks, and locations of those in missing packs."""
         rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
         gone = self._packs.gone({pack for _, _, pack in rows})
