@@ -197,7 +197,7 @@ class EmbeddedStore(Records):
         with self._database.write_lock:
             origin.reconcile_packs(self, self._database, self._packs, self._wall.now_ms())
 
-    def _spared_packs(self) -> set[int]:
+    def _protected_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
         unread = {_location(location).pack for location in UNREADABLE_CHUNKS.all(self).values()}
         return unread | origin.returned_packs(self, self._packs)
@@ -294,7 +294,7 @@ class EmbeddedStore(Records):
             self._pending.sync_packs,
             self.disk_space,
             self._mark_lost,
-            self._spared_packs,
+            self._protected_packs,
         )
         if dry_run:
             return compaction.estimate(garbage)
@@ -304,7 +304,7 @@ class EmbeddedStore(Records):
         self.flush()
         with self._database.write_lock, self._pending.put_lock:
             # These packs will receive no more indexed chunks, whether pending or new.
-            sealed = self._packs.sealed() - self._pending.packs - self._spared_packs()
+            sealed = self._packs.sealed() - self._pending.packs - self._protected_packs()
         done = compaction.run(sealed, garbage, should_continue)
         if not garbage:
             self._database.truncate_log()
