@@ -149,7 +149,7 @@ class EmbeddedStore(Records):
         if not gone:
             return {name: touched for name, touched, _ in rows}, {}
         # Compaction may have moved them since, and removed their pack.
-        locations = self._find([name for name, _, _ in rows])
+        locations = self._find_in_index([name for name, _, _ in rows])
         lost = {name: at for name, at in locations.items() if at.pack in gone}
         held = locations.keys() - lost.keys()
         return {name: touched for name, touched, _ in rows if name in held}, lost
@@ -406,9 +406,9 @@ class EmbeddedStore(Records):
     def _locate(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks, pending ones included."""
         found = self._pending.among(ids)
-        return found | self._find({name for name in ids if name not in found})
+        return found | self._find_in_index({name for name in ids if name not in found})
 
-    def _find(self, ids: Collection[bytes]) -> dict[bytes, Location]:
+    def _find_in_index(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks that are in the index."""
         rows = self._rows("id, pack, at, stored, size, codec", ids, types=_PLACE)
         return {row[0]: Location(*row[1:]) for row in rows}
