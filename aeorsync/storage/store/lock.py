@@ -27,8 +27,8 @@ class FolderLock:
         self._handles: list[int] = []
         try:
             # The folder is locked, too, since the lock file may be removed and made again.
-            self._take(folder, os.O_RDONLY | os.O_DIRECTORY)
-            self._take(folder / "lock", os.O_RDWR | os.O_CREAT)
+            self._lock_path(folder, os.O_RDONLY | os.O_DIRECTORY)
+            self._lock_path(folder / "lock", os.O_RDWR | os.O_CREAT)
         except BaseException as error:
             self.release()
             if isinstance(error, BlockingIOError):
@@ -36,7 +36,7 @@ class FolderLock:
                 raise LockedError(text) from error
             raise
 
-    def _take(self, path: Path, flags: int) -> None:
+    def _lock_path(self, path: Path, flags: int) -> None:
         handle = os.open(path, flags | os.O_CLOEXEC, 0o600)
         self._handles.append(handle)
         try:
