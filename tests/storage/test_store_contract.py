@@ -100,7 +100,7 @@ def test_chunks_are_listed_in_pages_by_id_and_by_location(
     assert store.chunk_rows(rows[1].id, 2) == rows[2:4]
     assert places == sorted(places)
     assert {(name, stored) for _, _, name, stored in places} == {(one.id, 100) for one in many}
-    assert (store.chunk_positions(places[4], 3), store.others()) == (places[5:8], [])
+    assert (store.chunk_positions(places[4], 3), store.other_process_urls()) == (places[5:8], [])
 
 
 def test_sweep_removes_chunks_and_compaction_keeps_the_rest(

@@ -239,7 +239,7 @@ class MemoryStore:
             else:
                 self._notes.setdefault(space, {})[name] = value
 
-    def others(self) -> list[str]:
+    def other_process_urls(self) -> list[str]:
         return []
 
     def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:

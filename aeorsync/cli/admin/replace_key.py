@@ -127,7 +127,7 @@ def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repos
     """Open the data, so that no node starts meanwhile; None if there is none yet."""
     if settings.shared is not None:
         with closing(open_shared_store(settings.shared)) as store:
-            if others := store.others():
+            if others := store.other_process_urls():
                 text = (
                     f"the node is still running: {', '.join(others)}. Stop all its processes. "
                     "A crashed process counts as running for another minute"

@@ -273,7 +273,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         (row,) = self._postgres.rows("SELECT host(inet_client_addr())")
         return None if row[0] is None else str(row[0])
 
-    def others(self) -> list[str]:
+    def other_process_urls(self) -> list[str]:
         """See `Movable`."""
         rows = self._postgres.rows(OTHERS, (self._processes.own,))
         return [url or "a process that is starting" for (url,) in rows]

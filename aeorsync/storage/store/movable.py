@@ -36,7 +36,7 @@ class Metadata(msgspec.Struct, frozen=True):
 class Movable(Store, Protocol):
     """A store whose data can be moved. Every store implements this protocol."""
 
-    def others(self) -> list[str]:
+    def other_process_urls(self) -> list[str]:
         """Return the URLs of the other processes that use it now."""
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:

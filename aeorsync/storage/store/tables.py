@@ -149,7 +149,7 @@ class Records:
         rows = self._database.fetch_typed_rows((bytes, int, int, int), query, (after, limit))
         return [ChunkRow(*row) for row in rows]
 
-    def others(self) -> list[str]:
+    def other_process_urls(self) -> list[str]:
         return []
 
     def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:

@@ -136,7 +136,7 @@ class Move:
             )
         if self._head == arrived:
             return True
-        is_unused = target.head() == arrived and not target.others()
+        is_unused = target.head() == arrived and not target.other_process_urls()
         if is_unused and source.seq_of_root(arrived.root) is not None:
             return False
         raise ConflictError(
@@ -204,7 +204,7 @@ def require_source(source: Movable) -> None:
     if not is_store_used(source):
         raise NotFoundError("no node has its data at the source; nothing was changed")
     refuse_moved(source)
-    others = source.others()
+    others = source.other_process_urls()
     if others:
         raise BusyError(
             f"the node is still running: {', '.join(others)}. Stop all its processes; a "
