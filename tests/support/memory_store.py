@@ -256,7 +256,7 @@ class MemoryStore:
         conflicts, answers = sorted(self._conflicts), dict(self._answers)
         return Metadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
 
-    def take_over(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: Metadata) -> None:
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}

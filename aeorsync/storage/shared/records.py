@@ -268,7 +268,7 @@ class MovableRecords:
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )
 
-    def take_over(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: Metadata) -> None:
         """See `Movable`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace_metadata(db, metadata))

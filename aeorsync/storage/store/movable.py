@@ -45,7 +45,7 @@ class Movable(Store, Protocol):
     def metadata(self) -> Metadata:
         """Return everything except chunks, tree nodes, the feed and former roots."""
 
-    def take_over(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: Metadata) -> None:
         """Atomically replace the head and its related metadata. Durable on return.
 
         The feed is empty afterward and continues after the head. The caller must have stored the

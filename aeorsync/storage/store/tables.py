@@ -181,7 +181,7 @@ class Records:
         )
 
     @may_use_reserve
-    def take_over(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: Metadata) -> None:
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
         notes += EPOCHS.row(metadata.epochs), KEPT.row(metadata.kept)

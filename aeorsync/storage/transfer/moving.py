@@ -101,7 +101,7 @@ class Move:
                 raise BusyError(text)
             if not self._is_complete:
                 rest, origin = self._build_target_metadata(), ARRIVING.read(self._target) or ""
-                self._target.take_over(rest)
+                self._target.replace_metadata(rest)
                 if not self._has_arrived(rest):
                     ARRIVING.write(self._target, origin)
                     raise CorruptError(

@@ -237,13 +237,13 @@ def test_move_fails_if_the_target_loses_records(
     old, new = ends
     fill(old)
     with closing(old()) as source, closing(new()) as target:
-        take_over = target.take_over
+        take_over = target.replace_metadata
 
         def lose_one(rest: Metadata) -> None:
             notes = {name: value for name, value in rest.notes.items() if name[0] != "links"}
             take_over(msgspec.structs.replace(rest, notes=notes))
 
-        monkeypatch.setattr(target, "take_over", lose_one)
+        monkeypatch.setattr(target, "replace_metadata", lose_one)
         move = Move(source, target)
         move.copy("here")
         with pytest.raises(CorruptError, match="not all records"):
