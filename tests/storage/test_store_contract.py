@@ -261,7 +261,7 @@ def test_take_over_replaces_the_store_metadata(store: Movable) -> None:
     notes = {("links", "1"): b"2", ("care", "1"): b"3"}
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}
     store.replace_metadata(taken := Metadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers))
-    assert (store.metadata(), list(store.metadata().answers)) == (taken, list(answers))
+    assert (store.metadata(), list(store.metadata().responses)) == (taken, list(answers))
     assert (store.head(), store.own_incarnation) == (head, None)
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)
     assert (store.seq_of_root(head.root), store.seq_of_root(HEAD.root)) == (50, None)

@@ -260,7 +260,7 @@ class MemoryStore:
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}
-            self._conflicts, self._answers = set(metadata.conflicts), dict(metadata.answers)
+            self._conflicts, self._answers = set(metadata.conflicts), dict(metadata.responses)
             self._notes = {}
         for name, value in metadata.notes.items():
             self.set_record(*name, value)

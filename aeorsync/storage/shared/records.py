@@ -301,7 +301,7 @@ def _replace_metadata(db: Db, metadata: Metadata) -> None:
         )
         conflicts = dict.fromkeys(metadata.conflicts, True)
         head = metadata.head
-        write_commit(db, Commit(head, head, conflicts=conflicts, responses=metadata.answers))
+        write_commit(db, Commit(head, head, conflicts=conflicts, responses=metadata.responses))
         # No process may continue this incarnation, which other processes started elsewhere.
         insert_head(
             db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16)

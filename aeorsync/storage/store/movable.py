@@ -30,7 +30,7 @@ class Metadata(msgspec.Struct, frozen=True):
     conflicts: list[bytes]
     # Local records by space and name, without those that are about the store itself.
     notes: dict[tuple[str, str], bytes]
-    answers: dict[bytes, bytes]  # stored responses by name, oldest first
+    responses: dict[bytes, bytes]  # stored responses by name, oldest first
 
 
 class Movable(Store, Protocol):

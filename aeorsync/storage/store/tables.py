@@ -193,7 +193,7 @@ class Records:
                 write_note(db, *note)
             write_head(db, head)
             mark_conflicts(db, dict.fromkeys(metadata.conflicts, True))
-            write_answers(db, metadata.answers)
+            write_answers(db, metadata.responses)
         self._head, self._kept, self.own_incarnation = head, metadata.kept, None
 
     def sizes(self) -> StoreSizes:

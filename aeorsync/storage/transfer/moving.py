@@ -114,7 +114,7 @@ class Move:
         """Whether the target returns the written metadata, so that the source may be disabled."""
         arrived = self._target.metadata()
         return (
-            (arrived.head, arrived.answers) == (rest.head, rest.answers)
+            (arrived.head, arrived.responses) == (rest.head, rest.responses)
             and set(arrived.conflicts) == set(rest.conflicts)
             and rest.notes.items() <= arrived.notes.items()
         )
