@@ -239,7 +239,7 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     for (value,) in rows(_NOTE, AWAY.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.
         ends |= dict.fromkeys(
-            find_grown_packs(AWAY.form.decode(value), packs.sizes()), sys.maxsize
+            find_grown_packs(AWAY.encoding.decode(value), packs.sizes()), sys.maxsize
         )
     freed = packs.cut_tails(ends)
     if freed:

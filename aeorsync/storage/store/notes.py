@@ -65,7 +65,7 @@ class Note(Generic[T]):
 
     space: str
     name: str
-    form: NoteEncoding[T]
+    encoding: NoteEncoding[T]
 
     @property
     def key(self) -> tuple[str, str]:
@@ -74,12 +74,12 @@ class Note(Generic[T]):
 
     def row(self, value: T) -> tuple[str, str, bytes]:
         """Return the space, name and encoded value, for writing together with other rows."""
-        return self.space, self.name, self.form.encode(value)
+        return self.space, self.name, self.encoding.encode(value)
 
     def read(self, store: NoteStore) -> T | None:
         """Return the record's value, or None if the record does not exist."""
         data = store.note(self.space, self.name)
-        return None if data is None else self.form.decode(data)
+        return None if data is None else self.encoding.decode(data)
 
     def write(self, store: NoteStore, value: T) -> None:
         """Write the record. Durable on return."""

@@ -147,7 +147,7 @@ class Move:
     def _build_target_metadata(self) -> Metadata:
         rest = self._source.metadata()
         notes = {name: value for name, value in rest.notes.items() if name[0] != MOVE}
-        notes[ARRIVED.key] = ARRIVED.form.encode(rest.head)
+        notes[ARRIVED.key] = ARRIVED.encoding.encode(rest.head)
         return msgspec.structs.replace(rest, notes=notes)
 
     def _copy_chunks(self, progress: Progress) -> int:
