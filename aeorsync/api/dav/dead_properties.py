@@ -96,7 +96,7 @@ class DeadProperties:
                     f"a file or folder has at most {MAX_SIZE // KIB} KiB of properties; nothing"
                     " was changed"
                 )
-            data = _RECORDS.form.encode(properties)
+            data = _RECORDS.encoding.encode(properties)
             cost = _cost(path, data)
             if old is not None and cost <= old.cost:
                 self._write(path, created, data, old.quota_account)

@@ -95,13 +95,13 @@ class Notes(Generic[T]):
     """Local records of one kind, each with a name of its own."""
 
     space: str
-    form: NoteEncoding[T]
+    encoding: NoteEncoding[T]
 
     def at(self, name: str) -> Note[T]:
         """Return the record with the given name."""
-        return Note(self.space, name, self.form)
+        return Note(self.space, name, self.encoding)
 
     def all(self, store: NoteStore) -> dict[str, T]:
         """Return the values of all records, ordered by name."""
-        decode = self.form.decode
+        decode = self.encoding.decode
         return {name: decode(data) for name, data in store.notes(self.space).items()}
