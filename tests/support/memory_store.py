@@ -28,7 +28,7 @@ from aeorsync.storage.store.base import (
     begin_epoch,
     known_epochs,
 )
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.disk_space import StorageSpace
 from aeorsync.storage.store.movable import Metadata
 
@@ -109,7 +109,7 @@ class MemoryStore:
     def quarantine(self, ids: Collection[bytes]) -> None:
         with self._lock:
             for name in ids:
-                if any(map(is_sound, self.peek([name]))):
+                if any(map(is_intact, self.peek([name]))):
                     continue
                 self._chunks.pop(name, None)
                 self._notes.setdefault(LOST_CHUNKS.space, {})[name.hex()] = b""

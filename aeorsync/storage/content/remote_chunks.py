@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from aeorsync.core.paths import TreePath
 from aeorsync.storage.store.base import Store, StoredChunk
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 
 MAX_CACHED_BYTES: Final = 96 << 20
 """Maximum bytes of borrowed chunks in memory. Chunks already read are evicted first."""
@@ -162,7 +162,7 @@ class RemoteChunkCache:
             found = [self._unread.get(name) or self._read.get(name) for name in ids]
             borrowed = {chunk.id: chunk for chunk in found if chunk is not None}
             # A chunk that was missing may have arrived meanwhile.
-            for name in [name for name, chunk in borrowed.items() if not is_sound(chunk)]:
+            for name in [name for name, chunk in borrowed.items() if not is_intact(chunk)]:
                 self._drop(name)
                 self._damaged.append(name)
         if rest := [name for name in ids if name not in borrowed]:

@@ -48,7 +48,7 @@ from aeorsync.storage.maintenance.marking import read_stored_node
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import RetainedTree, retained_trees
 from aeorsync.storage.store.base import BEFORE_ALL, Store
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.tree.snapshot_records import SNAPSHOTS
 from aeorsync.storage.tree.views import NodeCache, View
 
@@ -152,7 +152,7 @@ class _VerificationRun:
             for start in range(0, len(locations), _PEEK):
                 some = locations[start : start + _PEEK]
                 names = [name for _, _, name, _ in some]
-                intact = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
+                intact = {chunk.id for chunk in self._store.peek(names) if is_intact(chunk)}
                 self._damaged.update(name for name in names if name not in intact)
                 self.found.chunks += len(some)
                 self.found.chunk_bytes += sum(stored for _, _, _, stored in some)

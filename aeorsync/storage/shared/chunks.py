@@ -26,7 +26,7 @@ from aeorsync.storage.store.base import (
     Head,
     StoredChunk,
 )
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.notes import Notes, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
@@ -187,12 +187,12 @@ class SharedChunkStore(SharedRecords):
     def quarantine(self, ids: Collection[bytes]) -> None:
         """See the contract."""
         found, locations = self._locate(ids)
-        intact = {name for name, chunk in found.items() if is_sound(chunk)}
+        intact = {name for name, chunk in found.items() if is_intact(chunk)}
         self._pending.drop(found.keys() - intact)
         # The bad read may have been transient. If the bucket does not respond, nothing is known.
         self._packs.clear_cache()
         read, _ = self._packs.read(locations)
-        intact.update(name for name, chunk in read.items() if is_sound(chunk))
+        intact.update(name for name, chunk in read.items() if is_intact(chunk))
         damaged = {name: at for name, at in locations.items() if name not in intact}
         self._record_lost(
             damaged, [name for name in ids if name not in locations and name not in intact]
@@ -326,7 +326,7 @@ class SharedChunkStore(SharedRecords):
         """Add chunks back to the index if they are intact at the given locations."""
         self._packs.clear_cache()
         read, _ = self._packs.read(locations)
-        intact = {name: locations[name] for name, chunk in read.items() if is_sound(chunk)}
+        intact = {name: locations[name] for name, chunk in read.items() if is_intact(chunk)}
         if intact:
             now_ms = self._wall.now_ms()
             packs = list({at.pack for at in intact.values()})
@@ -344,7 +344,7 @@ def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
     query = f"{_SELECT_LOCATIONS} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
     damaged, intact = [], set()
     for name, pack, _, _, size, codec, data in db.execute(query, (list(ids),), binary=True):
-        if pack or (data is not None and is_sound(StoredChunk(name, codec, size, data))):
+        if pack or (data is not None and is_intact(StoredChunk(name, codec, size, data))):
             intact.add(name)
         else:
             damaged.append(name)
@@ -450,7 +450,7 @@ class PackCompactor:
         query = "SELECT id, pack, at, stored, size, codec FROM chunks WHERE pack = %s ORDER BY at"
         locations = {row[0]: Location(*row[1:]) for row in self._postgres.rows(query, (number,))}
         read, gone = self._packs.read(locations)
-        intact = [read[name] for name in locations if name in read and is_sound(read[name])]
+        intact = [read[name] for name in locations if name in read and is_intact(read[name])]
         damaged = [*gone, *(read.keys() - {chunk.id for chunk in intact})]
         self._move(intact, number)
         if not damaged:

@@ -30,7 +30,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import UNREADABLE_CHUNKS, CompactionResult, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
-from aeorsync.storage.store.compression import is_sound, unpack
+from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, refused
 from aeorsync.storage.store.origin import AWAY, find_grown_packs
@@ -214,7 +214,7 @@ def find_records(packs: Packs, wanted: set[bytes]) -> dict[bytes, Location]:
 def is_chunk_intact(packs: Packs, name: bytes, location: Location) -> bool:
     """Whether an intact copy of a chunk can be read at a location."""
     try:
-        return is_sound(packs.read(name, location))
+        return is_intact(packs.read(name, location))
     except (CorruptError, UnavailableError):
         return False
 

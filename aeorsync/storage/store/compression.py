@@ -25,7 +25,7 @@ def unpack(chunk: StoredChunk) -> bytes | memoryview:
     return plain
 
 
-def is_sound(chunk: StoredChunk) -> bool:
+def is_intact(chunk: StoredChunk) -> bool:
     """Whether the bytes of a chunk match its id."""
     try:
         unpack(chunk)

@@ -43,7 +43,7 @@ from aeorsync.storage.store.compaction import (
     truncate_uncommitted,
     truncate_uncommitted_offline,
 )
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.lock import FolderLock
@@ -210,7 +210,7 @@ class EmbeddedStore(Records):
     def quarantine(self, ids: Collection[bytes]) -> None:
         locations = self._locate(ids)
         absent = [name for name in ids if name not in locations]
-        damaged = {n: at for n, at in locations.items() if not any(map(is_sound, self.peek([n])))}
+        damaged = {n: at for n, at in locations.items() if not any(map(is_intact, self.peek([n])))}
         self._mark_lost(damaged, absent)
 
     @may_use_reserve

@@ -30,7 +30,7 @@ from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import is_sound, unpack
+from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.transfer.archive import (
     FORMAT,
     ArchiveEncoder,
@@ -234,7 +234,7 @@ class _ExportSource:
             found = self._read_borrowed_chunk(name)
             if not found:
                 raise _stored_elsewhere_error(key)
-        if not (found and is_sound(found[0])):
+        if not (found and is_intact(found[0])):
             raise CorruptError(f"chunk {name.hex()} is missing or damaged")
         return found[0]
 
@@ -242,7 +242,7 @@ class _ExportSource:
         """Return a chunk from another node, retrying once if it arrived damaged."""
         borrowed = self.repository.chunk_source
         found = borrowed.chunks([name])
-        if found and not is_sound(found[0]):
+        if found and not is_intact(found[0]):
             borrowed.quarantine([name])
             self.borrow([name])
             found = borrowed.chunks([name])

@@ -24,7 +24,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.random_ids import is_store_used
 from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREADABLE_CHUNKS
-from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.movable import (
     ARRIVED,
     ARRIVING,
@@ -175,7 +175,7 @@ class Move:
     def _copy_some(self, names: Sequence[bytes]) -> int:
         wanted = self._target.touch(names)
         found = self._source.peek([name for name in names if name in wanted])
-        sound = [chunk for chunk in found if is_sound(chunk)]
+        sound = [chunk for chunk in found if is_intact(chunk)]
         self._target.put_chunks(sound, are_missing=True)
         return len(wanted) - len(sound)
 

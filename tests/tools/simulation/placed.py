@@ -55,7 +55,7 @@ from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataSto
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.snapshots.snapshots import retained_trees
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, is_sound
+from aeorsync.storage.store.compression import PLAIN, is_intact
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.holdings import HoldingReply, HoldingRequest
@@ -132,7 +132,7 @@ class Together:
         self._disks = [node.disk for node in nodes]
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        found = (chunk for disk in self._disks for chunk in disk.peek(ids) if is_sound(chunk))
+        found = (chunk for disk in self._disks for chunk in disk.peek(ids) if is_intact(chunk))
         sound = {chunk.id: chunk for chunk in found}
         return [sound[name] for name in ids if name in sound]
 
