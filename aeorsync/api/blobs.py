@@ -71,7 +71,7 @@ from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, pack, unpack
+from aeorsync.storage.store.compression import PLAIN, compress_chunk, unpack
 from aeorsync.wire import framing, limits
 from aeorsync.wire.blobs import (
     CHUNK_PREFIX,
@@ -404,7 +404,7 @@ def _build_chunks(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes
         except BadRequestError:
             continue
         if chunk_id(data) == recipe.id:
-            found[recipe.id] = pack(recipe.id, data)
+            found[recipe.id] = compress_chunk(recipe.id, data)
     return found
 
 

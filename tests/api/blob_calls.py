@@ -9,7 +9,7 @@ import msgspec
 
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import pack, unpack
+from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.wire.blobs import CommitRequest
 from aeorsync.wire.framing import (
     Codec,
@@ -36,7 +36,7 @@ def framed(*chunks: bytes, header: object = None, squeezed: bool = False) -> byt
     frames = [encode(Kind.HEADER, msgspec.msgpack.encode({} if header is None else header))]
     for data in chunks:
         if squeezed:
-            stored = pack(chunk_id(data), data)
+            stored = compress_chunk(chunk_id(data), data)
             frames.append(
                 encode_chunk(stored.id, Codec(stored.codec), stored.size, bytes(stored.data))
             )

@@ -24,7 +24,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import pack, unpack
+from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire import framing
 from tests.benchmarks import measuring
@@ -102,7 +102,7 @@ class Stages:
         names = self._take("chunk hash", lambda: [*map(chunk_id, chunks)])
         self._take("file hash", lambda: [*map(content_hash, bodies)])
         pairs = list(zip(names, chunks, strict=True))
-        stored = self._take("compress", lambda: [pack(*pair) for pair in pairs])
+        stored = self._take("compress", lambda: [compress_chunk(*pair) for pair in pairs])
         body = self._take("frame", lambda: frame(stored))
         self._take("socket, both ends", lambda: through_socket(body))
         arrived = self._take("unframe", lambda: unframe(body))

@@ -29,7 +29,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.compression import pack
+from aeorsync.storage.store.compression import compress_chunk
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,7 +181,7 @@ def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content
         raise CorruptError("the file is cut into more chunks than any file needs")
 
     def store(name: bytes, body: bytes) -> None:
-        repository.receive_chunks([pack(name, body)])
+        repository.receive_chunks([compress_chunk(name, body)])
 
     whole, total = hasher(), 0
     references = ReferenceListBuilder(store)

@@ -49,7 +49,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.compression import pack
+from aeorsync.storage.store.compression import compress_chunk
 from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
@@ -543,7 +543,7 @@ def _is_valid_chunk(name: bytes, data: bytes) -> bool:
 
 def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
     if chunks:
-        repository.receive_chunks([pack(name, data) for name, data in chunks.items()])
+        repository.receive_chunks([compress_chunk(name, data) for name, data in chunks.items()])
 
 
 def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:

@@ -25,7 +25,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.content.files import FileReader, LostChunkError
 from aeorsync.storage.store.base import Store
-from aeorsync.storage.store.compression import pack
+from aeorsync.storage.store.compression import compress_chunk
 
 _MAX_LISTED_CHUNKS = 500
 """Maximum number of chunks listed in an error."""
@@ -93,7 +93,7 @@ def _assemble_by_hashing(
     made: dict[bytes, bytes] = {}
     drafts = [_build_manifest(plan, sizes, made) for plan in plans]
     if made:
-        store.put_chunks([pack(name, body) for name, body in made.items()])
+        store.put_chunks([compress_chunk(name, body) for name, body in made.items()])
     reader = FileReader(store)
     unread = {
         plan.chunks[0]

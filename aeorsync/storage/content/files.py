@@ -23,7 +23,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
 from aeorsync.storage.store.base import LOST_CHUNKS, UNREADABLE_CHUNKS, Store, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
-from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
+from aeorsync.storage.store.compression import PLAIN, compress_chunk, unpack, unpack_unverified
 from aeorsync.storage.store.proven_time import ProvenTime
 
 _READ_BATCH = 1 << 20
@@ -118,7 +118,7 @@ class Upload:
         waiting, self._waiting = self._waiting, []
         if self._store.is_shared and self.size <= _SMALL_FILE:
             # Sending a small file is faster than first checking whether it is stored.
-            self._store.put_chunks([pack(chunk.id, chunk.data) for chunk in waiting])
+            self._store.put_chunks([compress_chunk(chunk.id, chunk.data) for chunk in waiting])
         else:
             store_chunks(self._store, waiting, self._reserve_space)
 
@@ -139,7 +139,7 @@ def store_chunks(
     fresh = store.touch([chunk.id for chunk in chunks])
     # Compressing takes the most time, so only what the store lacks is compressed.
     wanted = {
-        chunk.id: pack(chunk.id, chunk.data) if compresses and chunk.codec == PLAIN else chunk
+        chunk.id: compress_chunk(chunk.id, chunk.data) if compresses and chunk.codec == PLAIN else chunk
         for chunk in chunks
         if chunk.id in fresh
     }

@@ -9,7 +9,7 @@ PLAIN = 0
 ZSTD = 1
 
 
-def pack(name: bytes, plain: bytes | memoryview) -> StoredChunk:
+def compress_chunk(name: bytes, plain: bytes | memoryview) -> StoredChunk:
     """Return the stored form of a chunk; it may refer to the caller's memory."""
     compressed = compress(plain)
     if compressed is not None:

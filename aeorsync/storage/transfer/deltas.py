@@ -12,7 +12,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, pack, unpack
+from aeorsync.storage.store.compression import PLAIN, compress_chunk, unpack
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 
@@ -68,7 +68,7 @@ def _reconstruct_chunk(repository: Repository, delta: Delta) -> StoredChunk:
     base, names = _concatenate_chunks(repository.stored_chunks(delta.bases))
     try:
         if names == delta.bases:
-            return pack(delta.id, apply_delta(delta.stored, base, delta.size))
+            return compress_chunk(delta.id, apply_delta(delta.stored, base, delta.size))
     except CorruptError:
         pass
     return StoredChunk(delta.id, PLAIN, 0, b"")

@@ -18,7 +18,7 @@ from aeorsync.runtime import blocking
 from aeorsync.server.response import ResponseSender
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import pack, unpack
+from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
@@ -48,14 +48,14 @@ class Giver:
 
     async def _bring(self, names: Collection[bytes], *_: object) -> bool:
         found = [plain for plain in self.elsewhere if chunk_id(plain) in names]
-        self.repository.store.put_chunks([pack(chunk_id(plain), plain) for plain in found])
+        self.repository.store.put_chunks([compress_chunk(chunk_id(plain), plain) for plain in found])
         return bool(found)
 
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Iterator[Repository]:
     made = open_repository(tmp_path / "r")
-    made.store.put_chunks([pack(name, plain) for name, plain in zip(NAMES, PLAIN, strict=True)])
+    made.store.put_chunks([compress_chunk(name, plain) for name, plain in zip(NAMES, PLAIN, strict=True)])
     made.flush()
     yield made
     made.close()

@@ -7,7 +7,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, ZSTD, pack, unpack
+from aeorsync.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.storage.shortcuts import held
 from tests.support.cycles import noise
@@ -21,7 +21,7 @@ from tests.support.cycles import noise
 def test_only_compressible_chunks_are_compressed_and_all_round_trip(
     data: bytes, codec: int
 ) -> None:
-    stored = pack(chunk_id(data), data)
+    stored = compress_chunk(chunk_id(data), data)
     assert (stored.codec, unpack(stored)) == (codec, data)
     assert len(stored.data) <= len(data)
 
@@ -47,7 +47,7 @@ def test_decompression_bomb_is_rejected_whatever_size_it_declares(size: int, sai
 def test_chunks_from_elsewhere_are_checked_before_any_is_stored(
     node: Repository, *, are_plain: bool
 ) -> None:
-    right, wrong = pack(chunk_id(b"right"), b"right"), pack(chunk_id(b"right!"), b"wrong!")
+    right, wrong = compress_chunk(chunk_id(b"right"), b"right"), compress_chunk(chunk_id(b"right!"), b"wrong!")
     with pytest.raises(CorruptError):
         node.receive_chunks([right, wrong], are_plain=are_plain)
     assert held(node) == set()

@@ -12,7 +12,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import pack, unpack
+from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.storage.transfer.deltas import DeltaEncoder, apply_deltas
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.limits import MAX_CHUNK
@@ -28,12 +28,12 @@ def _has_the_old_chunk(node: Repository) -> None:
 
 def hold(node: Repository, plain: bytes) -> bytes:
     name = chunk_id(plain)
-    node.receive_chunks([pack(name, plain)])
+    node.receive_chunks([compress_chunk(name, plain)])
     return name
 
 
 def delta_of(node: Repository, plain: bytes, *bases: bytes) -> Delta | None:
-    return DeltaEncoder(node).make(pack(chunk_id(plain), plain), [chunk_id(b) for b in bases])
+    return DeltaEncoder(node).make(compress_chunk(chunk_id(plain), plain), [chunk_id(b) for b in bases])
 
 
 def test_delta_reconstructs_any_edit(node: Repository) -> None:
@@ -82,7 +82,7 @@ def test_a_damaged_base_or_chunk_makes_no_delta(node: Repository) -> None:
     assert maker.make(StoredChunk(name, 0, len(OLD), OLD), [chunk_id(OLD)]) is None
     torn = StoredChunk(chunk_id(b"x" * 5000), 0, 5000, b"y" * 5000)
     node.store.put_chunks([torn])
-    assert maker.make(pack(name, NEW), [torn.id]) is None
+    assert maker.make(compress_chunk(name, NEW), [torn.id]) is None
 
 
 def test_encoder_backs_off_after_unprofitable_deltas(node: Repository) -> None:
@@ -90,9 +90,9 @@ def test_encoder_backs_off_after_unprofitable_deltas(node: Repository) -> None:
     with patch(f"{DeltaEncoder.__module__}.make_delta", wraps=make_delta) as tried:
         for seed in range(64):
             plain = Random(seed + 10).randbytes(2000)
-            assert maker.make(pack(chunk_id(plain), plain), [chunk_id(OLD)]) is None
+            assert maker.make(compress_chunk(chunk_id(plain), plain), [chunk_id(OLD)]) is None
     assert tried.call_count == 8 + 7
-    assert [maker.make(pack(chunk_id(NEW), NEW), [chunk_id(OLD)]) for _ in range(9)][-1]
+    assert [maker.make(compress_chunk(chunk_id(NEW), NEW), [chunk_id(OLD)]) for _ in range(9)][-1]
 
 
 def test_invalid_delta_yields_a_chunk_that_is_rejected(node: Repository) -> None:
