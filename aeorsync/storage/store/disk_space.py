@@ -26,7 +26,7 @@ from aeorsync.runtime.log import get_logger
 T = TypeVar("T")
 P = ParamSpec("P")
 
-KEPT: Final = 64 << 20
+MIN_FREE_BYTES: Final = 64 << 20
 """Bytes that files leave free; less on a small disk (`Disk.part`)."""
 _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
@@ -124,7 +124,7 @@ class DiskSpace(StorageSpace):
     def _spare(self, over_quota: int) -> int:
         disk = Disk.for_folder(self._folder)
         missing = self._reserve.missing if self._maintains_reserve else 0
-        return max(0, disk.free - over_quota - missing - disk.part(KEPT))
+        return max(0, disk.free - over_quota - missing - disk.part(MIN_FREE_BYTES))
 
     def claim_bytes(self, size: int) -> None:
         if size > self._credit:
@@ -136,7 +136,7 @@ class DiskSpace(StorageSpace):
 
     def step(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
-        return Disk.for_folder(self._folder).part(KEPT) // _STEPS
+        return Disk.for_folder(self._folder).part(MIN_FREE_BYTES) // _STEPS
 
     def record_full_disk(self) -> None:
         """Record that the system refused a write for lack of space."""
@@ -155,7 +155,7 @@ class DiskSpace(StorageSpace):
         self._maintains_reserve = True
         with self._lock:
             disk, missing = Disk.for_folder(self._folder), self._reserve.missing
-            if missing and disk.free > missing + disk.part(KEPT) // 2:
+            if missing and disk.free > missing + disk.part(MIN_FREE_BYTES) // 2:
                 self._reserve.grow()
 
     def save(self) -> None:
