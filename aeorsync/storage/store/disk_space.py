@@ -40,7 +40,7 @@ _ADVICE: Final = (
     " administrator frees space (see aeorsync status and docs/troubles.md)"
 )
 _log = get_logger(__name__)
-SIZE: Final = 16 << 20
+RESERVE_BYTES: Final = 16 << 20
 SHARE: Final = 32
 """On a small disk, the reserve is the disk's size divided by this."""
 _PARTS: Final = 4
@@ -277,7 +277,7 @@ class Reserve:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, Disk.for_folder(self._folder).part(SIZE) - self.size)
+        return max(0, Disk.for_folder(self._folder).part(RESERVE_BYTES) - self.size)
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
@@ -291,7 +291,7 @@ class Reserve:
         """Release one part of the reserve. Return False if nothing is left."""
         held = self.size
         if held:
-            part = Disk.for_folder(self._folder).part(SIZE) // _PARTS
+            part = Disk.for_folder(self._folder).part(RESERVE_BYTES) // _PARTS
             self._resize(held, max(0, held - max(part, 1)))
         return bool(held)
 
