@@ -41,7 +41,7 @@ _ADVICE: Final = (
 )
 _log = get_logger(__name__)
 RESERVE_BYTES: Final = 16 << 20
-SHARE: Final = 32
+SMALL_DISK_DIVISOR: Final = 32
 """On a small disk, the reserve is the disk's size divided by this."""
 _PARTS: Final = 4
 """Number of parts in which the reserve is released."""
@@ -250,8 +250,8 @@ class Disk(msgspec.Struct, frozen=True):
         return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
 
     def part(self, max_bytes: int) -> int:
-        """Return ``max_bytes`` bytes, or the disk's size divided by `SHARE` if that is less."""
-        return min(max_bytes, self.total // SHARE)
+        """Return ``max_bytes`` bytes, or the disk's size divided by `SMALL_DISK_DIVISOR` if that is less."""
+        return min(max_bytes, self.total // SMALL_DISK_DIVISOR)
 
 
 class Reserve:
