@@ -47,7 +47,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.restore import RestoreResult
-from aeorsync.storage.store.disk_space import refused
+from aeorsync.storage.store.disk_space import disk_write_error
 from aeorsync.storage.transfer import exporting
 from aeorsync.storage.transfer.importing import ImportResult, import_archive
 from aeorsync.wire import limits
@@ -225,7 +225,7 @@ async def import_(call: Call) -> Json[ImportReply]:
         try:
             await _receive(call, path)
         except OSError as error:
-            raise refused(error) from error
+            raise disk_write_error(error) from error
         found = await blocking.run(_import, call.node, path, system=system)
     finally:
         await blocking.run(path.unlink, missing_ok=True)

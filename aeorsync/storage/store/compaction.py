@@ -32,7 +32,7 @@ from aeorsync.storage.store.base import UNREADABLE_CHUNKS, CompactionResult, Sto
 from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.disk_space import DiskSpace, refused
+from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error
 from aeorsync.storage.store.origin import AWAY, find_grown_packs
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.tables import write_end
@@ -153,7 +153,7 @@ class Compaction:
         try:
             locations = self.disk_space.run_with_reserve(lambda: self.packs.append(chunks)) if good else []
         except OSError as error:
-            raise refused(error, "nothing was lost") from error
+            raise disk_write_error(error, "nothing was lost") from error
         moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, locations, strict=True)}
         with self.database.write_lock:
             self.sync()

@@ -214,7 +214,7 @@ def is_full(error: OSError) -> bool:
     return error.errno in FULL
 
 
-def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableError:
+def disk_write_error(error: OSError, kept: str = "nothing was changed") -> UnavailableError:
     """Return the error for a failed disk write."""
     kind = FullError if is_full(error) else UnavailableError
     return kind(f"the disk refused a write: {error.strerror}; {kept}")

@@ -34,7 +34,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.store.disk_space import DiskSpace, is_full, refused
+from aeorsync.storage.store.disk_space import DiskSpace, is_full, disk_write_error
 
 MAGIC = b"aeorsync pack 1\n"
 SEAL_SIZE = 1 << 30
@@ -457,7 +457,7 @@ class Pending:
             except OSError as error:
                 if is_full(error):
                     self._room.record_full_disk()
-                raise refused(error) from error
+                raise disk_write_error(error) from error
             with self._lock:
                 for chunk, place in zip(chunks, places, strict=True):
                     self._forget(chunk.id)
@@ -505,7 +505,7 @@ class Pending:
             self._packs.sync()
         except OSError as error:
             self._record_failure(error)
-            raise refused(error) from error
+            raise disk_write_error(error) from error
 
     def mend(self) -> None:
         """Recover from a failed fsync, if there was one. The caller holds the write lock.
