@@ -27,7 +27,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 MIN_FREE_BYTES: Final = 64 << 20
-"""Bytes that files leave free; less on a small disk (`Disk.part`)."""
+"""Bytes that files leave free; less on a small disk (`DiskUsage.part`)."""
 _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
 _STEPS: Final = 8
@@ -119,10 +119,10 @@ class DiskSpace(StorageSpace):
         return self._spare(self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0)
 
     def total(self) -> int:
-        return Disk.for_folder(self._folder).total
+        return DiskUsage.for_folder(self._folder).total
 
     def _spare(self, over_quota: int) -> int:
-        disk = Disk.for_folder(self._folder)
+        disk = DiskUsage.for_folder(self._folder)
         missing = self._reserve.missing if self._maintains_reserve else 0
         return max(0, disk.free - over_quota - missing - disk.part(MIN_FREE_BYTES))
 
@@ -136,7 +136,7 @@ class DiskSpace(StorageSpace):
 
     def step(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
-        return Disk.for_folder(self._folder).part(MIN_FREE_BYTES) // _STEPS
+        return DiskUsage.for_folder(self._folder).part(MIN_FREE_BYTES) // _STEPS
 
     def record_full_disk(self) -> None:
         """Record that the system refused a write for lack of space."""
@@ -145,7 +145,7 @@ class DiskSpace(StorageSpace):
         if self._spare(0):
             # The disk has free space, so most likely a quota refused the write. Quotas cannot be
             # read. For a while, only space that becomes free from now on counts as free.
-            self._over_quota_bytes = Disk.for_folder(self._folder).free
+            self._over_quota_bytes = DiskUsage.for_folder(self._folder).free
             self._over_quota_until = self._wall.monotonic() + self._quota_backoff_s
             self._quota_backoff_s = min(2 * self._quota_backoff_s, _MAX_QUOTA_BACKOFF_S)
 
@@ -154,7 +154,7 @@ class DiskSpace(StorageSpace):
     def maintain_reserve(self) -> None:
         self._maintains_reserve = True
         with self._lock:
-            disk, missing = Disk.for_folder(self._folder), self._reserve.missing
+            disk, missing = DiskUsage.for_folder(self._folder), self._reserve.missing
             if missing and disk.free > missing + disk.part(MIN_FREE_BYTES) // 2:
                 self._reserve.grow()
 
@@ -234,14 +234,14 @@ def format_size(size: int) -> str:
     return f"{size / 1000**power:.{min(power, 1)}f} {_UNITS[power]}"
 
 
-class Disk(msgspec.Struct, frozen=True):
+class DiskUsage(msgspec.Struct, frozen=True):
     """The total size of a file system and the space available to ordinary users, in bytes."""
 
     total: int
     free: int
 
     @classmethod
-    def for_folder(cls, folder: Path) -> "Disk":
+    def for_folder(cls, folder: Path) -> "DiskUsage":
         """Return the file system of a folder."""
         try:
             found = os.statvfs(folder)
@@ -277,7 +277,7 @@ class Reserve:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, Disk.for_folder(self._folder).part(RESERVE_BYTES) - self.size)
+        return max(0, DiskUsage.for_folder(self._folder).part(RESERVE_BYTES) - self.size)
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
@@ -291,7 +291,7 @@ class Reserve:
         """Release one part of the reserve. Return False if nothing is left."""
         held = self.size
         if held:
-            part = Disk.for_folder(self._folder).part(RESERVE_BYTES) // _PARTS
+            part = DiskUsage.for_folder(self._folder).part(RESERVE_BYTES) // _PARTS
             self._resize(held, max(0, held - max(part, 1)))
         return bool(held)
 

@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
-from aeorsync.storage.store.disk_space import Disk, DiskSpace
+from aeorsync.storage.store.disk_space import DiskUsage, DiskSpace
 from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
@@ -46,7 +46,7 @@ def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
 ) -> None:
     with pytest.raises(FullError, match=r"free for files; .*frees space.*; nothing was changed"):
         put_large(node, "/big", noise(34 * MIB))
-    assert Disk.for_folder(small).free > 500_000
+    assert DiskUsage.for_folder(small).free > 500_000
     put(node, "/record", b"r")
     assert files(node) == {"/record": b"r"}
 
@@ -102,14 +102,14 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
         put(node, "/a", b"a")
         fill(small / "others")
     fill(small / "others")
-    assert Disk.for_folder(small).free == 0
+    assert DiskUsage.for_folder(small).free == 0
     with closing(open_repository(small / "data")) as node:
         assert files(node) == {"/a": b"a"}
         remove(node, "/a")
         empty(small / "others")
         node.store.disk_space.maintain_reserve()
         put(node, "/b", noise(MIB))
-    assert (small / "data" / "reserve").stat().st_size == Disk.for_folder(small).total // 32
+    assert (small / "data" / "reserve").stat().st_size == DiskUsage.for_folder(small).total // 32
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
@@ -149,13 +149,13 @@ def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
 def test_space_beyond_a_quota_does_not_count_as_free(
     clock: FakeClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    disk = Disk(total=1000 * MIB, free=500 * MIB)
-    monkeypatch.setattr(Disk, "for_folder", lambda _: disk)
+    disk = DiskUsage(total=1000 * MIB, free=500 * MIB)
+    monkeypatch.setattr(DiskUsage, "for_folder", lambda _: disk)
     found = DiskSpace(tmp_path, clock)
     assert found.available_bytes() > 400 * MIB
     found.record_full_disk()
     assert found.available_bytes() == 0
-    disk = Disk(total=1000 * MIB, free=600 * MIB)  # space was freed
+    disk = DiskUsage(total=1000 * MIB, free=600 * MIB)  # space was freed
     assert 60 * MIB < found.available_bytes() <= 100 * MIB
     clock.now += 3_600_000  # the quota may have been raised
     assert found.available_bytes() > 500 * MIB
