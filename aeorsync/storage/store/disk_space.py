@@ -1,7 +1,7 @@
 """Determines how much of the disk a node may still fill.
 
     files       are rejected before the disk is full; the error says how much is free
-    database    may use the remaining space, and then the `Reserve`
+    database    may use the remaining space, and then the `ReserveFile`
 
 Deletions, local records and garbage collection therefore still work, and can free space, on a disk
 that is too full for files. Thread-safe.
@@ -107,7 +107,7 @@ class DiskSpace(StorageSpace):
         self.last: Callable[[], int] = lambda: 0
         self._folder = folder
         self._wall = wall
-        self._reserve = Reserve(folder)
+        self._reserve = ReserveFile(folder)
         self._lock = threading.Lock()
         self._maintains_reserve = False
         self._credit = 0
@@ -254,7 +254,7 @@ class DiskUsage(msgspec.Struct, frozen=True):
         return min(max_bytes, self.total // SMALL_DISK_DIVISOR)
 
 
-class Reserve:
+class ReserveFile:
     """The reserve file of one data folder.
 
     Other programs may fill the disk completely. The file is then truncated in steps, and the
