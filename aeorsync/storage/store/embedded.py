@@ -63,7 +63,7 @@ from aeorsync.storage.store.tables import (
     write_touched,
 )
 
-_AWAY = "the packs of the data folder are missing: is their disk mounted?"
+_PACKS_MISSING = "the packs of the data folder are missing: is their disk mounted?"
 _location = msgspec.msgpack.Decoder(Location).decode
 _PLACE = (bytes, int, int, int, int, int)
 _FLUSH_ROWS = 8192
@@ -221,7 +221,7 @@ class EmbeddedStore(Records):
         `UnavailableError` and changes nothing if the packs may be only temporarily unavailable.
         """
         if locations and not is_lost(self._packs.place()):
-            raise UnavailableError(f"{_AWAY}; nothing was changed")
+            raise UnavailableError(f"{_PACKS_MISSING}; nothing was changed")
         self._pending.lose(locations)
         with self._database.transaction() as db:
             # A chunk that is at another location by now stays in the index.
@@ -235,7 +235,7 @@ class EmbeddedStore(Records):
                 write_note(db, LOST_CHUNKS.space, name.hex(), b"")
 
     def removal_blocker(self) -> str | None:
-        return None if is_garbage(self._packs.place()) else _AWAY
+        return None if is_garbage(self._packs.place()) else _PACKS_MISSING
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:
         rows = self._database.fetch_typed_rows(
