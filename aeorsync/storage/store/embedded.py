@@ -65,7 +65,7 @@ from aeorsync.storage.store.tables import (
 
 _PACKS_MISSING = "the packs of the data folder are missing: is their disk mounted?"
 _location = msgspec.msgpack.Decoder(Location).decode
-_PLACE = (bytes, int, int, int, int, int)
+_LOCATION_ROW_TYPES = (bytes, int, int, int, int, int)
 _FLUSH_ROWS = 8192
 _FLUSH_BYTES = 64 << 20
 """The pending chunk count and size at which a long upload flushes before its commit."""
@@ -410,7 +410,7 @@ class EmbeddedStore(Records):
 
     def _find_in_index(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks that are in the index."""
-        rows = self._rows("id, pack, at, stored, size, codec", ids, types=_PLACE)
+        rows = self._rows("id, pack, at, stored, size, codec", ids, types=_LOCATION_ROW_TYPES)
         return {row[0]: Location(*row[1:]) for row in rows}
 
     @contextmanager
