@@ -23,7 +23,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import Metadata, Movable
+from aeorsync.storage.store.movable import Metadata, MovableStore
 from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, keep, later, step
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
@@ -34,7 +34,7 @@ NODES = dict(sorted((node_id(b"body %d" % at), b"body %d" % at) for at in range(
 
 
 @pytest.fixture(params=["embedded", "memory", "shared"])
-def store(request: pytest.FixtureRequest, tmp_path: Path, clock: FakeClock) -> Iterator[Movable]:
+def store(request: pytest.FixtureRequest, tmp_path: Path, clock: FakeClock) -> Iterator[MovableStore]:
     opening = {
         "embedded": lambda: EmbeddedStore(tmp_path, HEAD, clock),
         "memory": lambda: MemoryStore(HEAD, clock),
@@ -88,7 +88,7 @@ def test_chunk_stored_after_a_failed_read_is_not_quarantined(store: Store) -> No
 
 
 def test_chunks_are_listed_in_pages_by_id_and_by_location(
-    store: Movable, clock: FakeClock
+    store: MovableStore, clock: FakeClock
 ) -> None:
     began, many = clock.now, [chunk(b"%d" % number * 100) for number in range(10)]
     keep(store, *many)
@@ -224,7 +224,7 @@ def test_dropped_nodes_go_with_the_next_commit_unless_a_view_needs_them(store: S
     assert store.missing_nodes([NAME]) == {NAME}
 
 
-def test_unreferenced_tree_nodes_can_be_stored_and_read(store: Movable) -> None:
+def test_unreferenced_tree_nodes_can_be_stored_and_read(store: MovableStore) -> None:
     store.put_nodes(NODES)
     first, *rest = NODES
     assert store.missing_nodes([*NODES, NONE]) == {NONE}
@@ -254,7 +254,7 @@ def test_tree_nodes_born_up_to_the_kept_seq_are_retained_even_if_recreated(
     assert store.missing_nodes([three, four]) == {three}
 
 
-def test_take_over_replaces_the_store_metadata(store: Movable) -> None:
+def test_take_over_replaces_the_store_metadata(store: MovableStore) -> None:
     commit_once(store)
     store.set_record("links", "old", b"1")
     head = Head(b"r" * 32, b"g" * 32, 50, 77, 5, 6, 9)

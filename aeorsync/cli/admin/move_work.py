@@ -23,7 +23,7 @@ from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
-from aeorsync.storage.store.movable import GONE, Movable
+from aeorsync.storage.store.movable import GONE, MovableStore
 from aeorsync.storage.transfer.moving import Move, require_source
 
 
@@ -132,7 +132,7 @@ def _open_embedded_store(folder: DataFolder) -> EmbeddedStore:
     return EmbeddedStore(folder.path, first_head(new_node_id()))
 
 
-def _signing_key(folder: DataFolder, file: Path, source: Movable) -> SigningKey:
+def _signing_key(folder: DataFolder, file: Path, source: MovableStore) -> SigningKey:
     """Return the key of a node, which is in its identity file if it has one already."""
     identity = read_identity(file)
     key = (
@@ -144,7 +144,7 @@ def _signing_key(folder: DataFolder, file: Path, source: Movable) -> SigningKey:
     return key
 
 
-def _check_key(source: Movable, key: SigningKey, file: Path) -> None:
+def _check_key(source: MovableStore, key: SigningKey, file: Path) -> None:
     if not is_accepted_key(source, key):
         text = (
             f"{file} has a different signing key than this node last used, so peers would "

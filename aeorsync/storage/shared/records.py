@@ -1,6 +1,6 @@
 """Reads and writes all rows of a shared store other than chunks.
 
-`Store` and `storage.store.movable.Movable` document the methods. The module-level functions write
+`Store` and `storage.store.movable.MovableStore` document the methods. The module-level functions write
 the rows of a commit within the caller's transaction.
 """
 

@@ -33,7 +33,7 @@ class Metadata(msgspec.Struct, frozen=True):
     responses: dict[bytes, bytes]  # stored responses by name, oldest first
 
 
-class Movable(Store, Protocol):
+class MovableStore(Store, Protocol):
     """A store whose data can be moved. Every store implements this protocol."""
 
     def other_process_urls(self) -> list[str]:

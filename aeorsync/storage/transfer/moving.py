@@ -31,7 +31,7 @@ from aeorsync.storage.store.movable import (
     GONE,
     MOVE,
     Metadata,
-    Movable,
+    MovableStore,
     refuse_moved,
 )
 
@@ -46,7 +46,7 @@ _NODES: Final = 200
 class Move:
     """A move of a node's data between two stores. Blocking; neither store may be in use."""
 
-    def __init__(self, source: Movable, target: Movable) -> None:
+    def __init__(self, source: MovableStore, target: MovableStore) -> None:
         """Determine the progress of an earlier attempt.
 
         Raises `ConflictError` if the target contains other data. See `require_source` for other
@@ -195,7 +195,7 @@ class Move:
         return damaged
 
 
-def require_source(source: Movable) -> None:
+def require_source(source: MovableStore) -> None:
     """Check that a store contains the data of a stopped node.
 
     Raises `BusyError` if the node is running, `CorruptError` if its data was moved away or is

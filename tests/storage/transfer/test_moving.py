@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import GONE, Metadata, Movable
+from aeorsync.storage.store.movable import GONE, Metadata, MovableStore
 from aeorsync.storage.transfer.moving import Move
 from tests.storage.shared.places import Place
 from tests.storage.shortcuts import snapshot
@@ -24,7 +24,7 @@ from tests.storage.stores import flip, pack_files
 from tests.support.repositories import files, memory_repository, pull, put, put_many
 
 WALL = SystemClock()
-Open = Callable[[], Movable]
+Open = Callable[[], MovableStore]
 WRITES = {"set_note", "put_chunks", "put_nodes", "flush", "take_over"}
 
 
@@ -35,7 +35,7 @@ class Killed(BaseException):
 class Dying:
     """A store whose process is killed before its nth write."""
 
-    def __init__(self, store: Movable, writes: int) -> None:
+    def __init__(self, store: MovableStore, writes: int) -> None:
         self._store = store
         self._left = writes
 
