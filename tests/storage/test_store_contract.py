@@ -23,7 +23,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import Metadata, MovableStore
+from aeorsync.storage.store.movable import StoreMetadata, MovableStore
 from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, keep, later, step
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
@@ -260,7 +260,7 @@ def test_take_over_replaces_the_store_metadata(store: MovableStore) -> None:
     head = Head(b"r" * 32, b"g" * 32, 50, 77, 5, 6, 9)
     notes = {("links", "1"): b"2", ("care", "1"): b"3"}
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}
-    store.replace_metadata(taken := Metadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers))
+    store.replace_metadata(taken := StoreMetadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers))
     assert (store.metadata(), list(store.metadata().responses)) == (taken, list(answers))
     assert (store.head(), store.own_incarnation) == (head, None)
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)

@@ -30,7 +30,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.movable import Metadata
+from aeorsync.storage.store.movable import StoreMetadata
 
 
 class MemoryStore:
@@ -248,15 +248,15 @@ class MemoryStore:
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
         return {name: self._nodes[name] for name in self.node_names(after, limit)}
 
-    def metadata(self) -> Metadata:
+    def metadata(self) -> StoreMetadata:
         notes = {
             (space, name): one for space in self._notes for name, one in self.notes(space).items()
         }
         notes.pop(EPOCHS.key, None)
         conflicts, answers = sorted(self._conflicts), dict(self._answers)
-        return Metadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
+        return StoreMetadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
 
-    def replace_metadata(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: StoreMetadata) -> None:
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}

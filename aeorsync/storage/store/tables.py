@@ -48,7 +48,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.database import REMEDY, Database, batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
-from aeorsync.storage.store.movable import Metadata
+from aeorsync.storage.store.movable import StoreMetadata
 from aeorsync.storage.store.notes import DECIMAL, Note, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
@@ -164,9 +164,9 @@ class Records:
         query = "SELECT name, body FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
         return dict(self._database.fetch_typed_rows((bytes, bytes), query, (after, limit)))
 
-    def metadata(self) -> Metadata:
+    def metadata(self) -> StoreMetadata:
         rows = self._database.rows
-        return Metadata(
+        return StoreMetadata(
             self._head,
             known_epochs(self),
             self._kept,
@@ -181,7 +181,7 @@ class Records:
         )
 
     @may_use_reserve
-    def replace_metadata(self, metadata: Metadata) -> None:
+    def replace_metadata(self, metadata: StoreMetadata) -> None:
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
         notes += EPOCHS.row(metadata.epochs), KEPT.row(metadata.kept)

@@ -30,7 +30,7 @@ from aeorsync.storage.store.movable import (
     ARRIVING,
     GONE,
     MOVE,
-    Metadata,
+    StoreMetadata,
     MovableStore,
     refuse_moved,
 )
@@ -110,7 +110,7 @@ class Move:
                     )
             leave()
 
-    def _has_arrived(self, rest: Metadata) -> bool:
+    def _has_arrived(self, rest: StoreMetadata) -> bool:
         """Whether the target returns the written metadata, so that the source may be disabled."""
         arrived = self._target.metadata()
         return (
@@ -144,7 +144,7 @@ class Move:
             "copies were used since; nothing was changed. Continue with one of them"
         )
 
-    def _build_target_metadata(self) -> Metadata:
+    def _build_target_metadata(self) -> StoreMetadata:
         rest = self._source.metadata()
         notes = {name: value for name, value in rest.notes.items() if name[0] != MOVE}
         notes[ARRIVED.key] = ARRIVED.encoding.encode(rest.head)
