@@ -23,7 +23,7 @@ from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
-from aeorsync.storage.store.movable import GONE, MovableStore
+from aeorsync.storage.store.movable import MOVED_TO, MovableStore
 from aeorsync.storage.transfer.moving import Move, require_source
 
 
@@ -94,7 +94,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
             folder.save_signing_key(key)
             with show_progress(as_json=as_json) as report_progress:
                 work.copy(_describe_shared_storage(storage), report_progress)
-            work.finish(lambda: GONE.write(source, _describe_folder(folder)))
+            work.finish(lambda: MOVED_TO.write(source, _describe_folder(folder)))
     if as_json:
         print_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
         return

@@ -17,7 +17,7 @@ from aeorsync.storage.store.notes import TEXT, Note, msgpack_encoding
 
 MOVE: Final = "move"
 ARRIVING: Final = Note(MOVE, "from", TEXT)
-GONE: Final = Note(MOVE, "to", TEXT)
+MOVED_TO: Final = Note(MOVE, "to", TEXT)
 ARRIVED: Final = Note(MOVE, "arrived", msgpack_encoding(Head))
 
 
@@ -55,7 +55,7 @@ class MovableStore(Store, Protocol):
 
 def refuse_moved(store: Store) -> None:
     """Reject a store whose data was moved away or has not fully arrived."""
-    location = GONE.read(store)
+    location = MOVED_TO.read(store)
     if location is not None:
         raise CorruptError(f"the data of this node was moved to {location}; start it there")
     location = ARRIVING.read(store)

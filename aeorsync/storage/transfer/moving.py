@@ -28,7 +28,7 @@ from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.movable import (
     ARRIVED,
     ARRIVING,
-    GONE,
+    MOVED_TO,
     MOVE,
     StoreMetadata,
     MovableStore,
@@ -122,7 +122,7 @@ class Move:
     def _has_all(self) -> bool:
         """Whether an earlier attempt completed the target and the source is unused since."""
         source, target = self._source, self._target
-        gone = GONE.read(target)
+        gone = MOVED_TO.read(target)
         if gone is not None:
             text = f"the data that was at the target has been moved to {gone}"
             raise ConflictError(f"{text}; nothing was changed. Specify an empty target")

@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import GONE, StoreMetadata, MovableStore
+from aeorsync.storage.store.movable import MOVED_TO, StoreMetadata, MovableStore
 from aeorsync.storage.transfer.moving import Move
 from tests.storage.shared.places import Place
 from tests.storage.shortcuts import snapshot
@@ -206,7 +206,7 @@ def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: O
         work.copy("there")
         with running(shared), pytest.raises(BusyError, match="the node is still running"):
             work.finish()
-        work.finish(lambda: GONE.write(source, "/data"))
+        work.finish(lambda: MOVED_TO.write(source, "/data"))
     refuses(shared, "moved to /data; start it there")
     refuses_to_move(folder, shared, "has been moved to /data")
 
@@ -247,7 +247,7 @@ def test_move_fails_if_the_target_loses_records(
         move = Move(source, target)
         move.copy("here")
         with pytest.raises(CorruptError, match="not all records"):
-            move.finish(lambda: GONE.write(source, "there"))
+            move.finish(lambda: MOVED_TO.write(source, "there"))
     refuses(new, "not all data")
     with running(old) as node:
         assert node.note("links", "1") == b"a peer"
