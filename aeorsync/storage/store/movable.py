@@ -16,7 +16,7 @@ from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.store.notes import TEXT, Note, msgpack_encoding
 
 MOVE: Final = "move"
-ARRIVING: Final = Note(MOVE, "from", TEXT)
+MOVING_FROM: Final = Note(MOVE, "from", TEXT)
 MOVED_TO: Final = Note(MOVE, "to", TEXT)
 ARRIVED: Final = Note(MOVE, "arrived", msgpack_encoding(Head))
 
@@ -58,7 +58,7 @@ def refuse_moved(store: Store) -> None:
     location = MOVED_TO.read(store)
     if location is not None:
         raise CorruptError(f"the data of this node was moved to {location}; start it there")
-    location = ARRIVING.read(store)
+    location = MOVING_FROM.read(store)
     if location is not None:
         raise CorruptError(
             f"not all data of this node has arrived here from {location}: run the same aeorsync "

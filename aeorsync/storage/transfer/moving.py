@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREADA
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.movable import (
     ARRIVED,
-    ARRIVING,
+    MOVING_FROM,
     MOVED_TO,
     MOVE,
     StoreMetadata,
@@ -72,7 +72,7 @@ class Move:
                 "Mount their disk if necessary, start the node and wait until it is ready, "
                 "then stop it and run the same command again"
             )
-        ARRIVING.write(self._target, origin)
+        MOVING_FROM.write(self._target, origin)
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
         self._target.disk_space.require(size)
         # The disk failure may have been temporary.
@@ -100,10 +100,10 @@ class Move:
                 text = "the node was changed while it was copied; stop it, and run this again"
                 raise BusyError(text)
             if not self._is_complete:
-                rest, origin = self._build_target_metadata(), ARRIVING.read(self._target) or ""
+                rest, origin = self._build_target_metadata(), MOVING_FROM.read(self._target) or ""
                 self._target.replace_metadata(rest)
                 if not self._has_arrived(rest):
-                    ARRIVING.write(self._target, origin)
+                    MOVING_FROM.write(self._target, origin)
                     raise CorruptError(
                         "not all records of the node reached the target, so it was not "
                         "moved, and can be started as before"
@@ -126,7 +126,7 @@ class Move:
         if gone is not None:
             text = f"the data that was at the target has been moved to {gone}"
             raise ConflictError(f"{text}; nothing was changed. Specify an empty target")
-        if ARRIVING.read(target) is not None or not is_store_used(target):
+        if MOVING_FROM.read(target) is not None or not is_store_used(target):
             return False
         arrived = ARRIVED.read(target)
         if arrived is None or target.head().node != self._head.node:

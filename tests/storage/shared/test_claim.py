@@ -21,7 +21,7 @@ from aeorsync.storage.shared.claim import DatabaseLocation
 from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.movable import ARRIVING
+from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.places import LARGE, Place
 from tests.storage.stores import chunk, has_all, keep
 from tests.support.clock import FakeClock
@@ -86,7 +86,7 @@ def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: Pl
 
 
 def test_incompletely_moved_node_does_not_claim_the_bucket(place: Place) -> None:
-    ARRIVING.write(place.open(), "there")
+    MOVING_FROM.write(place.open(), "there")
     with pytest.raises(CorruptError, match="not all data"):
         place.start()
     assert place.bucket.list().collect() == []
