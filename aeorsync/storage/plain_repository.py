@@ -15,7 +15,7 @@ from aeorsync.storage.content.files import FileReader, Upload
 from aeorsync.storage.content.remote_chunks import ContentPlacement, RemoteChunkCache
 from aeorsync.storage.random_ids import database_id
 from aeorsync.storage.store.base import Change, Head, Store
-from aeorsync.storage.store.movable import refuse_moved
+from aeorsync.storage.store.movable import reject_moved_store
 from aeorsync.storage.tree.views import NodeCache, View
 
 
@@ -41,7 +41,7 @@ class PlainRepository:
         # share it.
         self.database_id = database_id(store)
         store.begin_run()
-        refuse_moved(store)  # only now, when a move can no longer start
+        reject_moved_store(store)  # only now, when a move can no longer start
         self._cache = NodeCache(store)
         # The chunks of the store, plus chunks borrowed from other nodes for reading.
         self.chunk_source = RemoteChunkCache(store)

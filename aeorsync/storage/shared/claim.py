@@ -48,7 +48,7 @@ from aeorsync.storage.shared.bucket import Bucket, is_local
 from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
-from aeorsync.storage.store.movable import MOVE, refuse_moved
+from aeorsync.storage.store.movable import MOVE, reject_moved_store
 from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
 
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
@@ -209,7 +209,7 @@ class BucketClaim:
 
         Raises `CorruptError` if the folder is the wrong one.
         """
-        refuse_moved(self._store)
+        reject_moved_store(self._store)
         try:
             if not self.is_claimed(packs, known_packs):
                 self._bucket.put(f"{_FOLDER}/{self._node}", b"")

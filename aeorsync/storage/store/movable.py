@@ -53,7 +53,7 @@ class MovableStore(Store, Protocol):
         """
 
 
-def refuse_moved(store: Store) -> None:
+def reject_moved_store(store: Store) -> None:
     """Reject a store whose data was moved away or has not fully arrived."""
     location = MOVED_TO.read(store)
     if location is not None:

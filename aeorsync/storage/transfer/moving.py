@@ -32,7 +32,7 @@ from aeorsync.storage.store.movable import (
     MOVE,
     StoreMetadata,
     MovableStore,
-    refuse_moved,
+    reject_moved_store,
 )
 
 _PAGE: Final = 100_000
@@ -203,7 +203,7 @@ def require_source(source: MovableStore) -> None:
     """
     if not is_store_used(source):
         raise NotFoundError("no node has its data at the source; nothing was changed")
-    refuse_moved(source)
+    reject_moved_store(source)
     others = source.other_process_urls()
     if others:
         raise BusyError(
