@@ -25,7 +25,7 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import RAW, TEXT, Note, Notes, NoteStore
+from aeorsync.storage.store.notes import RAW, TEXT, Note, Notes, LocalRecordStore
 
 JOINED: Final = Notes("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
@@ -90,7 +90,7 @@ def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
     repository.commit(remember, alone=True).result()
 
 
-def approve_key(store: NoteStore, key: SigningKey) -> None:
+def approve_key(store: LocalRecordStore, key: SigningKey) -> None:
     """Allow the next start to use this key, whatever key is recorded. Durable on return."""
     _APPROVED_KEY.write(store, key.fingerprint)
 
@@ -107,7 +107,7 @@ def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
             JOINED.at(address).write(repository, fingerprint(key))
 
 
-def is_accepted_key(store: NoteStore, key: SigningKey) -> bool:
+def is_accepted_key(store: LocalRecordStore, key: SigningKey) -> bool:
     """Whether the data may be used with this key, wherever the key is stored."""
     names = _cluster_names(store)
     if names[:1] in ([], [key.fingerprint]):
@@ -115,12 +115,12 @@ def is_accepted_key(store: NoteStore, key: SigningKey) -> bool:
     return _APPROVED_KEY.read(store) == key.fingerprint
 
 
-def is_last_key(store: NoteStore, key: SigningKey) -> bool:
+def is_last_key(store: LocalRecordStore, key: SigningKey) -> bool:
     """Whether the node is known to have run with this key last."""
     return _cluster_names(store)[:1] == [key.fingerprint]
 
 
-def former_cluster_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
+def former_cluster_names(store: LocalRecordStore, key: SigningKey) -> tuple[str, ...]:
     """Return the cluster's names under earlier signing keys, latest first."""
     return tuple(name for name in _cluster_names(store) if name != key.fingerprint)
 
@@ -141,5 +141,5 @@ def fingerprint(key: SigningKey) -> bytes:
     return blake3(key.seed, derive_key_context="aeorsync 2026 key fingerprint").digest()
 
 
-def _cluster_names(store: NoteStore) -> list[str]:
+def _cluster_names(store: LocalRecordStore) -> list[str]:
     return (_CLUSTER_NAMES.read(store) or "").split()

@@ -49,7 +49,7 @@ from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.movable import MOVE, reject_moved_store
-from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
+from aeorsync.storage.store.notes import RAW, Note, LocalRecordStore, msgpack_encoding
 
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""
@@ -300,13 +300,13 @@ _RECORDED_LOCATION: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation
 """A local record that is not copied when the data is moved."""
 
 
-def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
+def is_at_recorded_location(store: LocalRecordStore, postgres: Postgres) -> bool:
     """Return whether the database is at its recorded location, or none is recorded."""
     known = _RECORDED_LOCATION.read(store)
     return known is None or known.matches(_detect_location(postgres))
 
 
-def record_location(store: NoteStore, postgres: Postgres) -> None:
+def record_location(store: LocalRecordStore, postgres: Postgres) -> None:
     """Record the current location of the database."""
     known, now = _RECORDED_LOCATION.read(store), _detect_location(postgres)
     if known is not None and known.server == now.server:

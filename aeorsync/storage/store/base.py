@@ -29,7 +29,7 @@ from aeorsync.storage.store.notes import (
     RAW,
     Note,
     Notes,
-    NoteStore,
+    LocalRecordStore,
     msgpack_encoding,
 )
 
@@ -490,14 +490,14 @@ def dropped_at(commit: Commit) -> int:
     return max(commit.after.seq, commit.before.seq + 1)
 
 
-def begin_epoch(store: NoteStore, seq: int) -> list[tuple[int, int]]:
+def begin_epoch(store: LocalRecordStore, seq: int) -> list[tuple[int, int]]:
     """Record a new epoch after ``seq``. Return all epochs in order, with their first seq."""
     epochs = [*known_epochs(store)[-MAX_EPOCHS:], (new_epoch(), seq + 1)]
     EPOCHS.write(store, epochs)
     return epochs
 
 
-def known_epochs(store: NoteStore) -> list[tuple[int, int]]:
+def known_epochs(store: LocalRecordStore) -> list[tuple[int, int]]:
     """Return all recorded epochs, in order, each with its first ``seq``."""
     return EPOCHS.read(store) or []
 

@@ -19,7 +19,7 @@ import msgspec
 T = TypeVar("T")
 
 
-class NoteStore(Protocol):
+class LocalRecordStore(Protocol):
     """A holder of local records: a `Store` or a repository."""
 
     def note(self, space: str, name: str) -> bytes | None:
@@ -76,16 +76,16 @@ class Note(Generic[T]):
         """Return the space, name and encoded value, for writing together with other rows."""
         return self.space, self.name, self.encoding.encode(value)
 
-    def read(self, store: NoteStore) -> T | None:
+    def read(self, store: LocalRecordStore) -> T | None:
         """Return the record's value, or None if the record does not exist."""
         data = store.note(self.space, self.name)
         return None if data is None else self.encoding.decode(data)
 
-    def write(self, store: NoteStore, value: T) -> None:
+    def write(self, store: LocalRecordStore, value: T) -> None:
         """Write the record. Durable on return."""
         store.set_record(*self.row(value))
 
-    def remove(self, store: NoteStore) -> None:
+    def remove(self, store: LocalRecordStore) -> None:
         """Remove the record if it exists. Durable on return."""
         store.set_record(self.space, self.name, None)
 
@@ -101,7 +101,7 @@ class Notes(Generic[T]):
         """Return the record with the given name."""
         return Note(self.space, name, self.encoding)
 
-    def all(self, store: NoteStore) -> dict[str, T]:
+    def all(self, store: LocalRecordStore) -> dict[str, T]:
         """Return the values of all records, ordered by name."""
         decode = self.encoding.decode
         return {name: decode(data) for name, data in store.notes(self.space).items()}

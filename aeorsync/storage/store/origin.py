@@ -34,7 +34,7 @@ from aeorsync.runtime.disk.durable import sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
+from aeorsync.storage.store.notes import RAW, Note, LocalRecordStore, msgpack_encoding
 from aeorsync.storage.store.packs import Packs
 from aeorsync.storage.store.tables import insert_locations, write_note
 
@@ -63,7 +63,7 @@ class OpenIdentity(msgspec.Struct, frozen=True, array_like=True):
 _OPEN_IDENTITY: Final = Note("life", "place", msgpack_encoding(OpenIdentity))
 
 
-def begin(store: NoteStore, folder: Path) -> None:
+def begin(store: LocalRecordStore, folder: Path) -> None:
     """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
     now = _open_identity(marker)
@@ -78,7 +78,7 @@ def begin(store: NoteStore, folder: Path) -> None:
     _OPEN_IDENTITY.write(store, _open_identity(marker))
 
 
-def end(store: NoteStore, folder: Path) -> None:
+def end(store: LocalRecordStore, folder: Path) -> None:
     """Record that a database was closed cleanly."""
     _OPEN_IDENTITY.write(store, _open_identity(folder / _FILE, is_closed=True))
 
@@ -166,7 +166,7 @@ def _marker(path: Path, number: int) -> Path:
     return path.with_name(f"{path.name}-run-{number:08x}")
 
 
-def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: int) -> None:
+def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, now_ms: int) -> None:
     """Compare the packs with the index, and durably remove missing chunks from the index.
 
     A data folder may be assembled from mismatched parts, such as older packs with a newer
@@ -210,7 +210,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
         )
 
 
-def returned_packs(store: NoteStore, packs: Packs) -> set[int]:
+def returned_packs(store: LocalRecordStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
     missing = AWAY.read(store)
     return find_grown_packs(missing, packs.sizes()) if missing else set()
@@ -221,7 +221,7 @@ def find_grown_packs(missing: dict[int, int], sizes: dict[int, int]) -> set[int]
     return {number for number, size in missing.items() if sizes.get(number, 0) > size}
 
 
-def record_pack_sizes(store: NoteStore, packs: Packs) -> None:
+def record_pack_sizes(store: LocalRecordStore, packs: Packs) -> None:
     """Record how long the packs are; durable on return."""
     sizes = packs.sizes()
     if sizes != _SIZES.read(store):
