@@ -33,30 +33,30 @@ class LocalRecordStore(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class NoteEncoding(Generic[T]):
+class RecordEncoding(Generic[T]):
     """The functions that encode and decode a value."""
 
     encode: Callable[[T], bytes]
     decode: Callable[[bytes], T]
 
 
-RAW: Final[NoteEncoding[bytes]] = NoteEncoding(bytes, bytes)
-TEXT: Final[NoteEncoding[str]] = NoteEncoding(str.encode, bytes.decode)
-DECIMAL: Final[NoteEncoding[int]] = NoteEncoding(
+RAW: Final[RecordEncoding[bytes]] = RecordEncoding(bytes, bytes)
+TEXT: Final[RecordEncoding[str]] = RecordEncoding(str.encode, bytes.decode)
+DECIMAL: Final[RecordEncoding[int]] = RecordEncoding(
     lambda value: b"%d" % value, lambda data: int(data or 0)
 )
-FLAG: Final[NoteEncoding[bool]] = NoteEncoding(lambda _: b"1", lambda _: True)
+FLAG: Final[RecordEncoding[bool]] = RecordEncoding(lambda _: b"1", lambda _: True)
 """The encoding of a record whose presence is its only information."""
 
 
-def msgpack_encoding(shape: type[T]) -> NoteEncoding[T]:
+def msgpack_encoding(shape: type[T]) -> RecordEncoding[T]:
     """Return the MessagePack encoding for values of a type."""
-    return NoteEncoding(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
+    return RecordEncoding(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
 
 
-def as_json(shape: type[T]) -> NoteEncoding[T]:
+def as_json(shape: type[T]) -> RecordEncoding[T]:
     """Return the JSON encoding for values of a type."""
-    return NoteEncoding(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
+    return RecordEncoding(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Note(Generic[T]):
 
     space: str
     name: str
-    encoding: NoteEncoding[T]
+    encoding: RecordEncoding[T]
 
     @property
     def key(self) -> tuple[str, str]:
@@ -95,7 +95,7 @@ class Notes(Generic[T]):
     """Local records of one kind, each with a name of its own."""
 
     space: str
-    encoding: NoteEncoding[T]
+    encoding: RecordEncoding[T]
 
     def at(self, name: str) -> Note[T]:
         """Return the record with the given name."""

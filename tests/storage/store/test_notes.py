@@ -11,7 +11,7 @@ from aeorsync.storage.store.notes import (
     FLAG,
     RAW,
     TEXT,
-    NoteEncoding,
+    RecordEncoding,
     Notes,
     as_json,
     msgpack_encoding,
@@ -34,7 +34,7 @@ class Point(msgspec.Struct):
         (as_json(Point), Point(3), b'{"x":3}'),
     ],
 )
-def test_note_encodings_are_stable(form: NoteEncoding[object], value: object, data: bytes) -> None:
+def test_note_encodings_are_stable(form: RecordEncoding[object], value: object, data: bytes) -> None:
     store, kind = (
         MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()),
         Notes("a", form),
