@@ -5,9 +5,9 @@ from typing import Final
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.notes import Note, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
 
-_ID: Final = Note("database", "id", msgpack_encoding(int))
+_ID: Final = LocalRecord("database", "id", msgpack_encoding(int))
 
 
 def first_head(node: int) -> Head:

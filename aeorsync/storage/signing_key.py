@@ -25,15 +25,15 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import RAW, TEXT, Note, Notes, LocalRecordStore
+from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord, Notes, LocalRecordStore
 
 JOINED: Final = Notes("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
-_KEY_FINGERPRINT: Final = Note("signing key", "fingerprint", RAW)
+_KEY_FINGERPRINT: Final = LocalRecord("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""
-_CLUSTER_NAMES: Final = Note("signing key", "names", TEXT)
+_CLUSTER_NAMES: Final = LocalRecord("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
-_APPROVED_KEY: Final = Note("signing key", "chosen", TEXT)
+_APPROVED_KEY: Final = LocalRecord("signing key", "chosen", TEXT)
 """Local record of a different key that the next start may use."""
 _MAX_NAMES: Final = 8
 

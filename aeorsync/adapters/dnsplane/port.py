@@ -29,7 +29,7 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import Note, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
 from aeorsync.wire.limits import MAX_LOGIN_JSON
 
 MAX_CONNECTIONS: Final = 100
@@ -44,7 +44,7 @@ _OWNER: Final = b"cluster port"
 MAX_PEERS: Final = 32
 MAX_TOKEN: Final = 1_000
 MAX_INTERVAL_S: Final = 3600
-_CHANGES: Final = Note("cluster port", "settings", msgpack_encoding(dict[str, tuple[Any, Any]]))
+_CHANGES: Final = LocalRecord("cluster port", "settings", msgpack_encoding(dict[str, tuple[Any, Any]]))
 """The override of each setting, and the startup value that it replaces."""
 _log = get_logger(__name__)
 

@@ -72,7 +72,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import FLAG, Note, msgpack_encoding
+from aeorsync.storage.store.notes import FLAG, LocalRecord, msgpack_encoding
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.tree_nodes import NodesHeader
 
@@ -80,13 +80,13 @@ RELIABLE_PEER_WAIT_S: Final = 60.0
 """Seconds to wait for a peer whose response is reliable."""
 MAX_EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
-FROM_OTHER_CLUSTER: Final = Note("life", "apart", FLAG)
+FROM_OTHER_CLUSTER: Final = LocalRecord("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
-NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
+NO_CONTACT_SINCE: Final = LocalRecord("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
-_MISSED_DELETIONS: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
-_LAST_RUNNING_AT: Final = Note("life", "last", msgpack_encoding(int))
-_DELETION_VECTORS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
+_MISSED_DELETIONS: Final = LocalRecord("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
+_LAST_RUNNING_AT: Final = LocalRecord("life", "last", msgpack_encoding(int))
+_DELETION_VECTORS: Final = LocalRecord("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
 
 DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]

@@ -53,7 +53,7 @@ from aeorsync.storage.maintenance.droppable_files import (
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import EVICTION_PERMIT
-from aeorsync.storage.store.notes import TEXT, Note
+from aeorsync.storage.store.notes import TEXT, LocalRecord
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.holdings import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB
@@ -64,7 +64,7 @@ RELEASE_S: Final = 1200.0
 """Time after which confirmations from other nodes expire."""
 MAX_PER_REQUEST: Final = 2000
 """Maximum number of files, and of trees, in one request."""
-HISTORY_FETCHED_FOR: Final = Note("placement", "past", TEXT)
+HISTORY_FETCHED_FOR: Final = LocalRecord("placement", "past", TEXT)
 """Local record of the placement for which all available old versions have been fetched."""
 
 

@@ -68,7 +68,7 @@ from aeorsync.storage.store.base import (
     Head,
     Store,
 )
-from aeorsync.storage.store.notes import DECIMAL, Note
+from aeorsync.storage.store.notes import DECIMAL, LocalRecord
 
 DAY_MS = 24 * 3_600_000
 GRACE_MS = DAY_MS + TOUCH_MS
@@ -79,7 +79,7 @@ FULL_DISK_THRESHOLD = 0.02
 """Minimum fraction of garbage at which a pack is rewritten when the disk is full."""
 FEED_ROWS = 1_000_000
 NEVER_MS = 1 << 62
-_COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
+_COLLECTED = LocalRecord(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
 _PLACEMENT_CHANGED = (

@@ -36,7 +36,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
 from aeorsync.storage.store.disk_space import format_size
-from aeorsync.storage.store.notes import DECIMAL, Note, as_json
+from aeorsync.storage.store.notes import DECIMAL, LocalRecord, as_json
 from aeorsync.storage.tree.views import View
 
 VERSION_SPACE_DIVISOR: Final = 4
@@ -49,8 +49,8 @@ _OUTLIER_DIVISOR: Final = 4
 """A last good version is protected up to the size of all of them divided by this."""
 _REPORT_MS: Final = 7 * DAY_MS
 """Time for which the status reports an eviction."""
-_DELETED: Final = Note(MAINTENANCE_NOTES, "deleted since", DECIMAL)
-_REPLACED: Final = Note(MAINTENANCE_NOTES, "replaced since", DECIMAL)
+_DELETED: Final = LocalRecord(MAINTENANCE_NOTES, "deleted since", DECIMAL)
+_REPLACED: Final = LocalRecord(MAINTENANCE_NOTES, "replaced since", DECIMAL)
 _log = get_logger(__name__)
 
 
@@ -223,7 +223,7 @@ class _Report(msgspec.Struct, frozen=True):
     blocking_at: int = 0
 
 
-_REPORT: Final = Note(MAINTENANCE_NOTES, "eviction", as_json(_Report))
+_REPORT: Final = LocalRecord(MAINTENANCE_NOTES, "eviction", as_json(_Report))
 
 
 def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> None:

@@ -22,7 +22,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.store.notes import Note, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
 from aeorsync.storage.tree.views import NodeCache, View
 
 STEP: Final = 5000
@@ -59,7 +59,7 @@ class _ScanPosition(msgspec.Struct, array_like=True):
     keys: set[bytes]
 
 
-_SCAN_POSITION: Final = Note("exposed keys", "position", msgpack_encoding(_ScanPosition))
+_SCAN_POSITION: Final = LocalRecord("exposed keys", "position", msgpack_encoding(_ScanPosition))
 
 
 class ExposedKeyScanner:

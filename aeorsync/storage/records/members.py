@@ -31,7 +31,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import read_record
-from aeorsync.storage.store.notes import FLAG, Note, msgpack_encoding
+from aeorsync.storage.store.notes import FLAG, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.origin import DOUBT
 from aeorsync.storage.tree.views import Child, View
 
@@ -39,9 +39,9 @@ MEMBERS: Final = join(SYSTEM, "members")
 ACKS: Final = join(SYSTEM, "acks")
 JOINING: Final = DOUBT
 """Local record of a node that has joined a cluster and does not vote yet."""
-REMOVED: Final = Note("members", "removed", FLAG)
+REMOVED: Final = LocalRecord("members", "removed", FLAG)
 """Local record that this node has been notified of its removal from the cluster."""
-_LEFT: Final = Note("members", "left", msgpack_encoding(list[int]))
+_LEFT: Final = LocalRecord("members", "left", msgpack_encoding(list[int]))
 """Local record of the members of a cluster that this node has left."""
 _NAME: Final = re.compile(r"[1-9][0-9]{0,18}\.json\Z", re.ASCII)
 _MAX_ACK: Final = 1 << 23

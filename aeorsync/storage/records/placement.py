@@ -22,13 +22,13 @@ from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataSto
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.notes import RAW, TEXT, Note
+from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord
 from aeorsync.storage.tree.snapshot_records import key_of_path
 from aeorsync.storage.tree.views import is_system_key
 
-_MISSING_CONTENT: Final = Note("placement", "owed", RAW)
+_MISSING_CONTENT: Final = LocalRecord("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
-_COMPLETE_DIGEST: Final = Note("placement", "whole", TEXT)
+_COMPLETE_DIGEST: Final = LocalRecord("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()

@@ -23,10 +23,10 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import RecordCache
-from aeorsync.storage.store.notes import DECIMAL, Note
+from aeorsync.storage.store.notes import DECIMAL, LocalRecord
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")
-REVOKED_UNTIL: Final = Note("members", "revoked until", DECIMAL)
+REVOKED_UNTIL: Final = LocalRecord("members", "revoked until", DECIMAL)
 """Local record of this node's revocation, as reported by a peer (`Revocations.until`).
 
 The replicated record does not reach a node that is blocked."""

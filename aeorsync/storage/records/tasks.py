@@ -19,13 +19,13 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.storage.store.notes import FLAG, Note, Notes, as_json
+from aeorsync.storage.store.notes import FLAG, LocalRecord, Notes, as_json
 
 MAX_ENDED: Final = 200
 MAX_WAITING: Final = 100
 MAX_ITEMS: Final = 100
 MAX_ID: Final = 64
-_HAS_DEFAULT_ITEMS: Final = Note(MAINTENANCE_NOTES, "timetable", FLAG)
+_HAS_DEFAULT_ITEMS: Final = LocalRecord(MAINTENANCE_NOTES, "timetable", FLAG)
 """Flag that `DEFAULT_ITEMS` were added to the schedule."""
 
 Status = Literal["pending", "running", "completed", "failed", "cancelled", "interrupted"]

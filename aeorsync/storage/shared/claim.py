@@ -49,9 +49,9 @@ from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.movable import MOVE, reject_moved_store
-from aeorsync.storage.store.notes import RAW, Note, LocalRecordStore, msgpack_encoding
+from aeorsync.storage.store.notes import RAW, LocalRecord, LocalRecordStore, msgpack_encoding
 
-_CLAIMED: Final = Note(MOVE, "bucket", RAW)
+_CLAIMED: Final = LocalRecord(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""
 _FOLDER: Final = "node"
 _MARK_INTERVAL_S: Final = 3600
@@ -296,7 +296,7 @@ class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
         return self.server == found.server and is_known
 
 
-_RECORDED_LOCATION: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation))
+_RECORDED_LOCATION: Final = LocalRecord(MOVE, "home", msgpack_encoding(DatabaseLocation))
 """A local record that is not copied when the data is moved."""
 
 

@@ -27,7 +27,7 @@ from aeorsync.storage.store.notes import (
     DECIMAL,
     FLAG,
     RAW,
-    Note,
+    LocalRecord,
     Notes,
     LocalRecordStore,
     msgpack_encoding,
@@ -39,12 +39,12 @@ OLDEST = 0
 
 MAINTENANCE_NOTES = "care"
 """Namespace of the local records about maintenance: what is due, and when it last ran."""
-HAS_FUTURE_STAMPS = Note(MAINTENANCE_NOTES, "ahead", FLAG)
+HAS_FUTURE_STAMPS = LocalRecord(MAINTENANCE_NOTES, "ahead", FLAG)
 """Local flag that versions with future stamps may exist."""
-EVICTION_PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
+EVICTION_PERMIT = LocalRecord(MAINTENANCE_NOTES, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
 content."""
-PACKS_MISSING_SINCE = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
+PACKS_MISSING_SINCE = LocalRecord(MAINTENANCE_NOTES, "missing", DECIMAL)
 """The local record of when a store was opened without some of its packs and may lack any chunk.
 
 It is removed once all chunks that files need are present again."""
@@ -69,7 +69,7 @@ ChunkPosition: TypeAlias = tuple[int, int, bytes, int]
 BEFORE_ALL: Final[ChunkPosition] = (0, 0, b"", 0)
 
 
-EPOCHS: Final = Note("database", "epochs", msgpack_encoding(list[tuple[int, int]]))
+EPOCHS: Final = LocalRecord("database", "epochs", msgpack_encoding(list[tuple[int, int]]))
 MAX_EPOCHS: Final = 10_000
 """Epochs whose cursors stay valid; a peer with an older cursor lists everything again."""
 

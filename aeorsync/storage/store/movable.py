@@ -13,12 +13,12 @@ import msgspec
 
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.notes import TEXT, Note, msgpack_encoding
+from aeorsync.storage.store.notes import TEXT, LocalRecord, msgpack_encoding
 
 MOVE: Final = "move"
-MOVING_FROM: Final = Note(MOVE, "from", TEXT)
-MOVED_TO: Final = Note(MOVE, "to", TEXT)
-ARRIVED: Final = Note(MOVE, "arrived", msgpack_encoding(Head))
+MOVING_FROM: Final = LocalRecord(MOVE, "from", TEXT)
+MOVED_TO: Final = LocalRecord(MOVE, "to", TEXT)
+ARRIVED: Final = LocalRecord(MOVE, "arrived", msgpack_encoding(Head))
 
 
 class StoreMetadata(msgspec.Struct, frozen=True):

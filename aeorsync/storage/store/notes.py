@@ -60,7 +60,7 @@ def as_json(shape: type[T]) -> RecordEncoding[T]:
 
 
 @dataclass(frozen=True, slots=True)
-class Note(Generic[T]):
+class LocalRecord(Generic[T]):
     """A local record. Blocking; safe from any thread."""
 
     space: str
@@ -97,9 +97,9 @@ class Notes(Generic[T]):
     space: str
     encoding: RecordEncoding[T]
 
-    def at(self, name: str) -> Note[T]:
+    def at(self, name: str) -> LocalRecord[T]:
         """Return the record with the given name."""
-        return Note(self.space, name, self.encoding)
+        return LocalRecord(self.space, name, self.encoding)
 
     def all(self, store: LocalRecordStore) -> dict[str, T]:
         """Return the values of all records, ordered by name."""

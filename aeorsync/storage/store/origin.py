@@ -34,20 +34,20 @@ from aeorsync.runtime.disk.durable import sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.notes import RAW, Note, LocalRecordStore, msgpack_encoding
+from aeorsync.storage.store.notes import RAW, LocalRecord, LocalRecordStore, msgpack_encoding
 from aeorsync.storage.store.packs import Packs
 from aeorsync.storage.store.tables import insert_locations, write_note
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
-DOUBT: Final = Note("votes", "joining", RAW)
+DOUBT: Final = LocalRecord("votes", "joining", RAW)
 """The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
 _FILE: Final = "opened"
 _NUMBER: Final = slice(68, 72)
 """Where SQLite keeps ``application_id``."""
-_SIZES: Final = Note("packs", "sizes", msgpack_encoding(dict[int, int]))
+_SIZES: Final = LocalRecord("packs", "sizes", msgpack_encoding(dict[int, int]))
 """Local record: the size of each pack when the store was last opened or closed."""
-AWAY: Final = Note("packs", "away", msgpack_encoding(dict[int, int]))
+AWAY: Final = LocalRecord("packs", "away", msgpack_encoding(dict[int, int]))
 """Local record: the packs that were missing or too short, with their last observed sizes."""
 _log = get_logger(__name__)
 
@@ -60,7 +60,7 @@ class OpenIdentity(msgspec.Struct, frozen=True, array_like=True):
     is_closed: bool = False  # whether it was closed there
 
 
-_OPEN_IDENTITY: Final = Note("life", "place", msgpack_encoding(OpenIdentity))
+_OPEN_IDENTITY: Final = LocalRecord("life", "place", msgpack_encoding(OpenIdentity))
 
 
 def begin(store: LocalRecordStore, folder: Path) -> None:

@@ -14,10 +14,10 @@ from typing import Final
 from aeorsync.core.hlc import EARLIEST_MS, wall_ms
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import MAINTENANCE_NOTES, Store
-from aeorsync.storage.store.notes import DECIMAL, Note
+from aeorsync.storage.store.notes import DECIMAL, LocalRecord
 
 PACE: Final = 24
-_PROVEN: Final = Note(MAINTENANCE_NOTES, "proven", DECIMAL)
+_PROVEN: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)
 _WRITTEN_MS: Final = 60_000
 
 

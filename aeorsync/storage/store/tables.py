@@ -49,13 +49,13 @@ from aeorsync.storage.store.base import (
 from aeorsync.storage.store.database import REMEDY, Database, batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.movable import StoreMetadata
-from aeorsync.storage.store.notes import DECIMAL, Note, msgpack_encoding
+from aeorsync.storage.store.notes import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
-HEAD: Final = Note("head", "current", msgpack_encoding(Head))
-KEPT: Final = Note("nodes", "kept", DECIMAL)
+HEAD: Final = LocalRecord("head", "current", msgpack_encoding(Head))
+KEPT: Final = LocalRecord("nodes", "kept", DECIMAL)
 """Replaced tree nodes created up to this seq are retained. -1 means none."""
-END: Final = Note("packs", "end", msgpack_encoding(tuple[int, int]))
+END: Final = LocalRecord("packs", "end", msgpack_encoding(tuple[int, int]))
 """The newest pack, and where its last indexed chunk ends."""
 _INTERNAL_NOTES = {EPOCHS.key, HEAD.key, KEPT.key}
 """Local records about the database itself."""
