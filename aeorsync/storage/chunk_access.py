@@ -35,7 +35,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.database import batches
-from aeorsync.storage.store.notes import RAW, Notes
+from aeorsync.storage.store.notes import RAW, LocalRecordMap
 from aeorsync.storage.tree.views import View, is_system_key
 
 LISTED_ACCESS_MS: Final = 3_600_000
@@ -48,7 +48,7 @@ CREATE INDEX places ON held (place);
 """
 
 
-UPLOADED: Final = Notes("brought chunks", RAW)
+UPLOADED: Final = LocalRecordMap("brought chunks", RAW)
 DAY_MS: Final = 24 * 3_600_000
 MAX_IDS: Final = 2_000_000
 _ID_BYTES = 32

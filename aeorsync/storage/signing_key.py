@@ -25,9 +25,9 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord, Notes, LocalRecordStore
+from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord, LocalRecordMap, LocalRecordStore
 
-JOINED: Final = Notes("joined", RAW)
+JOINED: Final = LocalRecordMap("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
 _KEY_FINGERPRINT: Final = LocalRecord("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""

@@ -40,7 +40,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import LocalRecord, Notes, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecord, LocalRecordMap, msgpack_encoding
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MAX_COMMIT
 
@@ -57,7 +57,7 @@ _IDENTITY_FIELDS: Final = ("name", "type", "value")
 MAX_SENDERS: Final = 1_000
 MAX_NAME: Final = 200
 """The maximum length of a node ID."""
-_SENDERS: Final = Notes("cluster port senders", msgpack_encoding(tuple[int, int]))
+_SENDERS: Final = LocalRecordMap("cluster port senders", msgpack_encoding(tuple[int, int]))
 """The number and the time of the last snapshot of each node."""
 _OWN: Final = LocalRecord("cluster port own", "last", msgpack_encoding(tuple[bytes, int]))
 """The folder mark and sequence number of this node's last snapshot."""

@@ -23,7 +23,7 @@ from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import FullError
-from aeorsync.storage.store.notes import RAW, Notes, as_json
+from aeorsync.storage.store.notes import RAW, LocalRecordMap, as_json
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
 
@@ -43,8 +43,8 @@ _MOVE_FACTOR: Final = 3
 """A move may exceed a quota by this factor: it needs two copies, and may make paths longer."""
 _CHECKED_PER_WRITE: Final = 4
 _ROOT_PAYER: Final = b""
-_RECORDS: Final = Notes("webdav properties", as_json(Properties))
-_PAYERS: Final = Notes("webdav property payers", RAW)
+_RECORDS: Final = LocalRecordMap("webdav properties", as_json(Properties))
+_PAYERS: Final = LocalRecordMap("webdav property payers", RAW)
 
 
 class QuotaError(FullError):

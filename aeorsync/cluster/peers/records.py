@@ -23,12 +23,12 @@ from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import TEXT, Notes, msgpack_encoding
+from aeorsync.storage.store.notes import TEXT, LocalRecordMap, msgpack_encoding
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings
 
-_LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
+_LINKS: Final = LocalRecordMap("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `PeerConnectionRecord`, by its id; see `PeerConnectionStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_PREVIOUS_ADDRESSES: Final = 4
@@ -41,7 +41,7 @@ E = TypeVar("E", bound=Enum)
 RESTART_FIELDS: Final = frozenset({"address", "enabled"})
 """Fields whose change requires a restart of the link."""
 
-_DISCONNECTED_NODES: Final = Notes("parted", TEXT)
+_DISCONNECTED_NODES: Final = LocalRecordMap("parted", TEXT)
 
 
 class Direction(Enum):
@@ -213,10 +213,10 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-_CURSORS: Final = Notes("cursors", msgpack_encoding(CursorRecord))
+_CURSORS: Final = LocalRecordMap("cursors", msgpack_encoding(CursorRecord))
 
 
-_PUSHES: Final = Notes("pushes", msgpack_encoding(PushRecord))
+_PUSHES: Final = LocalRecordMap("pushes", msgpack_encoding(PushRecord))
 
 
 class PeerConnectionStore:

@@ -24,16 +24,16 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.store.base import Change, Store
-from aeorsync.storage.store.notes import FLAG, Notes
+from aeorsync.storage.store.notes import FLAG, LocalRecordMap
 from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, read_trees
 from aeorsync.storage.tree.views import NodeCache, View
 
 RETAIN_ALL_SEQ = (1 << 63) - 1
-_HAS_ALL_NODES = Notes("whole trees", FLAG)
+_HAS_ALL_NODES = LocalRecordMap("whole trees", FLAG)
 """Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
-COMPLETE_TREES = Notes("past trees", FLAG)
+COMPLETE_TREES = LocalRecordMap("past trees", FLAG)
 """Roots of trees whose files are all stored locally too. See `cluster.snapshot_trees`."""
-DAMAGED_TREES = Notes("lost trees", FLAG)
+DAMAGED_TREES = LocalRecordMap("lost trees", FLAG)
 """Roots of trees that were complete but now have missing or damaged parts."""
 
 

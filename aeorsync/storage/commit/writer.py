@@ -35,7 +35,7 @@ from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import HAS_FUTURE_STAMPS, Change, Commit, Head, Store
-from aeorsync.storage.store.notes import LocalRecord, Notes, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecord, LocalRecordMap, msgpack_encoding
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
@@ -49,7 +49,7 @@ _PAGE = 10_000
 _DAV_READS: Final = to_key(DAV_READS) + b"\0"
 """Prefix of records that change with each WebDAV write, and that no follower depends on."""
 _log = get_logger(__name__)
-_ENDED_INCARNATIONS: Final = Notes("minted", msgpack_encoding(int))
+_ENDED_INCARNATIONS: Final = LocalRecordMap("minted", msgpack_encoding(int))
 _PEER_KNOWLEDGE: Final = LocalRecord("knowledge", "seen", msgpack_encoding(dict[int, int]))
 
 

@@ -51,7 +51,7 @@ from aeorsync.storage.changes.purge import (
 )
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.store.notes import TEXT, Notes
+from aeorsync.storage.store.notes import TEXT, LocalRecordMap
 from aeorsync.storage.tree.snapshot_records import (
     HISTORY_PREFIXES,
     PURGES,
@@ -63,7 +63,7 @@ from aeorsync.storage.tree.views import View
 _MAX_RECORD: Final = 1 << 23
 _MAX_TEXT: Final = 1000
 _DIGITS: Final = 32
-_OWN_STATUS_VERSIONS: Final = Notes("purges", TEXT)
+_OWN_STATUS_VERSIONS: Final = LocalRecordMap("purges", TEXT)
 """Maps a purge id to the id of the last status version that this database wrote."""
 _RESTORED_STATUS: Final = "the node's data may predate the purge, so the node is checking again"
 

@@ -19,7 +19,7 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.storage.store.notes import FLAG, LocalRecord, Notes, as_json
+from aeorsync.storage.store.notes import FLAG, LocalRecord, LocalRecordMap, as_json
 
 MAX_ENDED: Final = 200
 MAX_WAITING: Final = 100
@@ -54,7 +54,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         return self.status in OPEN_STATUSES
 
 
-_TASKS: Final = Notes("tasks", as_json(Task))
+_TASKS: Final = LocalRecordMap("tasks", as_json(Task))
 
 
 class CronItem(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,7 +67,7 @@ class CronItem(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool = True
 
 
-_CRON: Final = Notes("cron", as_json(CronItem))
+_CRON: Final = LocalRecordMap("cron", as_json(CronItem))
 DEFAULT_ITEMS: Final = (
     CronItem(id="cleanup", task_type="cleanup", schedule="0 * * * *"),
     CronItem(id="gc", task_type="gc", schedule="0 3 * * *"),

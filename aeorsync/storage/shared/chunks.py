@@ -27,11 +27,11 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.compression import is_intact
-from aeorsync.storage.store.notes import Notes, msgpack_encoding
+from aeorsync.storage.store.notes import LocalRecordMap, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
 _SMALL_WRITE_BYTES: Final = 64 << 10
-_UNREAD: Final = Notes(UNREADABLE_CHUNKS.space, msgpack_encoding(Location))
+_UNREAD: Final = LocalRecordMap(UNREADABLE_CHUNKS.space, msgpack_encoding(Location))
 _SELECT_LOCATIONS: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"

@@ -28,7 +28,7 @@ from aeorsync.storage.store.notes import (
     FLAG,
     RAW,
     LocalRecord,
-    Notes,
+    LocalRecordMap,
     LocalRecordStore,
     msgpack_encoding,
 )
@@ -48,9 +48,9 @@ PACKS_MISSING_SINCE = LocalRecord(MAINTENANCE_NOTES, "missing", DECIMAL)
 """The local record of when a store was opened without some of its packs and may lack any chunk.
 
 It is removed once all chunks that files need are present again."""
-LOST_CHUNKS = Notes("lost chunks", DECIMAL)
+LOST_CHUNKS = LocalRecordMap("lost chunks", DECIMAL)
 """The local records that name damaged chunks; see `storage.content.files`."""
-UNREADABLE_CHUNKS = Notes("unread chunks", RAW)
+UNREADABLE_CHUNKS = LocalRecordMap("unread chunks", RAW)
 """The local records with the pack positions of chunks that could not be read intact."""
 FULL_DISK_GRACE_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""

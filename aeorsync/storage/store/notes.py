@@ -91,7 +91,7 @@ class LocalRecord(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Notes(Generic[T]):
+class LocalRecordMap(Generic[T]):
     """Local records of one kind, each with a name of its own."""
 
     space: str

@@ -12,7 +12,7 @@ from aeorsync.storage.store.notes import (
     RAW,
     TEXT,
     RecordEncoding,
-    Notes,
+    LocalRecordMap,
     as_json,
     msgpack_encoding,
 )
@@ -37,7 +37,7 @@ class Point(msgspec.Struct):
 def test_note_encodings_are_stable(form: RecordEncoding[object], value: object, data: bytes) -> None:
     store, kind = (
         MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()),
-        Notes("a", form),
+        LocalRecordMap("a", form),
     )
     assert kind.at("b").read(store) is None
     kind.at("b").write(store, value)
