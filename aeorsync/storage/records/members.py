@@ -32,12 +32,12 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import read_record
 from aeorsync.storage.store.notes import FLAG, LocalRecord, msgpack_encoding
-from aeorsync.storage.store.origin import DOUBT
+from aeorsync.storage.store.origin import NON_VOTING_REASON
 from aeorsync.storage.tree.views import Child, View
 
 MEMBERS: Final = join(SYSTEM, "members")
 ACKS: Final = join(SYSTEM, "acks")
-JOINING: Final = DOUBT
+JOINING: Final = NON_VOTING_REASON
 """Local record of a node that has joined a cluster and does not vote yet."""
 REMOVED: Final = LocalRecord("members", "removed", FLAG)
 """Local record that this node has been notified of its removal from the cluster."""

@@ -39,7 +39,7 @@ from aeorsync.storage.store.packs import Packs
 from aeorsync.storage.store.tables import insert_locations, write_note
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
-DOUBT: Final = LocalRecord("votes", "joining", RAW)
+NON_VOTING_REASON: Final = LocalRecord("votes", "joining", RAW)
 """The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
 _FILE: Final = "opened"
@@ -72,9 +72,9 @@ def begin(store: LocalRecordStore, folder: Path) -> None:
         marker.unlink(missing_ok=True)
         marker.touch(mode=0o600)
     if before.file != now.file:
-        DOUBT.write(store, b"copied")
-    elif not before.is_closed and before.boot != now.boot and DOUBT.read(store) is None:
-        DOUBT.write(store, CRASHED)
+        NON_VOTING_REASON.write(store, b"copied")
+    elif not before.is_closed and before.boot != now.boot and NON_VOTING_REASON.read(store) is None:
+        NON_VOTING_REASON.write(store, CRASHED)
     _OPEN_IDENTITY.write(store, _open_identity(marker))
 
 

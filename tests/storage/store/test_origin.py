@@ -12,7 +12,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.origin import CRASHED, DOUBT
+from aeorsync.storage.store.origin import CRASHED, NON_VOTING_REASON
 from tests.storage.stores import pack_files
 from tests.support.repositories import files, get, open_repository, put
 
@@ -24,7 +24,7 @@ def opened(folder: Path) -> closing[Repository]:
 def doubts(folder: Path) -> bytes | None:
     """Return the reason why a node that starts in this folder does not vote, if any."""
     with opened(folder) as node:
-        return DOUBT.read(node)
+        return NON_VOTING_REASON.read(node)
 
 
 def put_back(backup: Path, folder: Path) -> None:

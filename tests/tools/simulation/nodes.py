@@ -17,7 +17,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit, Head
-from aeorsync.storage.store.origin import DOUBT
+from aeorsync.storage.store.origin import NON_VOTING_REASON
 from aeorsync.storage.tree.views import is_within
 from tests.tools.simulation.disk import Disk
 from tests.tools.simulation.history import BrokenError, History, Past, Seen
@@ -32,7 +32,7 @@ Claims = Callable[[bytes, Version], Seen | None]
 
 def note_copy(disk: Disk) -> None:
     """Note what the store of a data folder notes when its files are those of a copy."""
-    DOUBT.write(disk, b"copied")
+    NON_VOTING_REASON.write(disk, b"copied")
 
 
 @dataclass
