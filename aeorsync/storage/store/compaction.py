@@ -33,7 +33,7 @@ from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error
-from aeorsync.storage.store.origin import AWAY, find_grown_packs
+from aeorsync.storage.store.origin import MISSING_PACKS, find_grown_packs
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.tables import write_end
 
@@ -236,10 +236,10 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
         # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is
         # not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
-    for (value,) in rows(_NOTE, AWAY.key):
+    for (value,) in rows(_NOTE, MISSING_PACKS.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.
         ends |= dict.fromkeys(
-            find_grown_packs(AWAY.encoding.decode(value), packs.sizes()), sys.maxsize
+            find_grown_packs(MISSING_PACKS.encoding.decode(value), packs.sizes()), sys.maxsize
         )
     freed = packs.cut_tails(ends)
     if freed:

@@ -47,7 +47,7 @@ _NUMBER: Final = slice(68, 72)
 """Where SQLite keeps ``application_id``."""
 _SIZES: Final = LocalRecord("packs", "sizes", msgpack_encoding(dict[int, int]))
 """Local record: the size of each pack when the store was last opened or closed."""
-AWAY: Final = LocalRecord("packs", "away", msgpack_encoding(dict[int, int]))
+MISSING_PACKS: Final = LocalRecord("packs", "away", msgpack_encoding(dict[int, int]))
 """Local record: the packs that were missing or too short, with their last observed sizes."""
 _log = get_logger(__name__)
 
@@ -179,13 +179,13 @@ def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, n
                                           is set until nothing is missing
         a missing pack has reappeared     its chunks are indexed again, even while the node runs
                                           (`returned_packs`). It may be partly copied, so it stays
-                                          in `AWAY` and nothing is appended to it
+                                          in `MISSING_PACKS` and nothing is appended to it
 
     The numbers of missing packs are never reused, so a disk may reappear at any time. The caller
     holds the write lock.
     """
     sizes = packs.sizes()
-    known, missing = _SIZES.read(store), AWAY.read(store) or {}
+    known, missing = _SIZES.read(store), MISSING_PACKS.read(store) or {}
     back = find_grown_packs(missing, sizes)
     for number in missing:
         packs.seal(number)
@@ -202,7 +202,7 @@ def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, n
         missing |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
             write_note(db, *PACKS_MISSING_SINCE.row(now_ms))
-        write_note(db, *AWAY.row(missing))
+        write_note(db, *MISSING_PACKS.row(missing))
         write_note(db, *_SIZES.row(sizes))
     if lost:
         _log.error(
@@ -212,12 +212,12 @@ def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, n
 
 def returned_packs(store: LocalRecordStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
-    missing = AWAY.read(store)
+    missing = MISSING_PACKS.read(store)
     return find_grown_packs(missing, packs.sizes()) if missing else set()
 
 
 def find_grown_packs(missing: dict[int, int], sizes: dict[int, int]) -> set[int]:
-    """Return the packs that are longer than the size recorded in `AWAY`."""
+    """Return the packs that are longer than the size recorded in `MISSING_PACKS`."""
     return {number for number, size in missing.items() if sizes.get(number, 0) > size}
 
 
