@@ -99,7 +99,7 @@ class EmbeddedStore(Records):
             self.disk_space.last = partial(truncate_uncommitted, self._packs, self._database.rows)
             self._head = self.disk_space.run_with_reserve(lambda: self._read_head(first_head))
             self.disk_space.run_with_reserve(self._reconcile_packs)
-            self.disk_space.run_with_reserve(lambda: origin.begin(self, folder))
+            self.disk_space.run_with_reserve(lambda: origin.record_open(self, folder))
             origin.mark_log(self._database, self._file)
             kept = KEPT.read(self)
             undo.pop_all()

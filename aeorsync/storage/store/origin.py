@@ -63,7 +63,7 @@ class OpenIdentity(msgspec.Struct, frozen=True, array_like=True):
 _OPEN_IDENTITY: Final = LocalRecord("life", "place", msgpack_encoding(OpenIdentity))
 
 
-def begin(store: LocalRecordStore, folder: Path) -> None:
+def record_open(store: LocalRecordStore, folder: Path) -> None:
     """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
     now = _open_identity(marker)
