@@ -379,7 +379,7 @@ class EmbeddedStore(Records):
             with suppress(UnavailableError, CorruptError):
                 self.commit(Commit(self._head, self._head))
                 origin.record_pack_sizes(self, self._packs)
-                origin.end(self, self._folder)
+                origin.record_clean_close(self, self._folder)
                 origin.unmark_log(self._database, self._file)
         finally:
             self._database.close()

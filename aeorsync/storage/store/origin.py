@@ -78,7 +78,7 @@ def record_open(store: LocalRecordStore, folder: Path) -> None:
     _OPEN_IDENTITY.write(store, _open_identity(marker))
 
 
-def end(store: LocalRecordStore, folder: Path) -> None:
+def record_clean_close(store: LocalRecordStore, folder: Path) -> None:
     """Record that a database was closed cleanly."""
     _OPEN_IDENTITY.write(store, _open_identity(folder / _FILE, is_closed=True))
 
