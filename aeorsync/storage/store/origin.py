@@ -139,7 +139,7 @@ def mark_log(database: Database, path: Path) -> None:
     """Mark the log as belonging to this database. A failed write only disables the check."""
     with suppress(OSError, UnavailableError):
         number = randomness.nonzero(31)
-        _renumber(database, path, number)
+        _set_application_id(database, path, number)
         if database.checkpoint_wal():
             _marker(path, number).touch(mode=0o600)
 
@@ -147,10 +147,10 @@ def mark_log(database: Database, path: Path) -> None:
 def unmark_log(database: Database, path: Path) -> None:
     """Remove the log marker before the database is closed, after which it has no log."""
     with suppress(OSError, UnavailableError):
-        _renumber(database, path, 0)
+        _set_application_id(database, path, 0)
 
 
-def _renumber(database: Database, path: Path, number: int) -> None:
+def _set_application_id(database: Database, path: Path, number: int) -> None:
     for marker in _markers(path):
         marker.unlink()
     sync_folder(path.parent)
