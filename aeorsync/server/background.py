@@ -206,7 +206,9 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
         disk_full = _GcTrigger(
-            node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.disk_space.is_under_pressure
+            node,
+            GC_DISK_FULL_SCHEDULE_ID,
+            lambda: node.repository.store.disk_space.is_under_pressure,
         )
         surplus = _GcTrigger(
             node,

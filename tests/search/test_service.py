@@ -70,7 +70,9 @@ async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
     found = made(kept, tmp_path)
     task = asyncio.create_task(found.run())
-    with patch.object(type(kept.repository.store.disk_space), "available_bytes", return_value=spare):
+    with patch.object(
+        type(kept.repository.store.disk_space), "available_bytes", return_value=spare
+    ):
         found._wanted.set()
         assert await asyncio.to_thread(ended.wait, 30)
     await asyncio.to_thread(put, kept.repository, "/late.txt", b"late")

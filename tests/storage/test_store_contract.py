@@ -23,7 +23,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import StoreMetadata, MovableStore
+from aeorsync.storage.store.movable import MovableStore, StoreMetadata
 from tests.storage.stores import HEAD, chunk, commit_once, has_all, ids, keep, later, step
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
@@ -34,7 +34,9 @@ NODES = dict(sorted((node_id(b"body %d" % at), b"body %d" % at) for at in range(
 
 
 @pytest.fixture(params=["embedded", "memory", "shared"])
-def store(request: pytest.FixtureRequest, tmp_path: Path, clock: FakeClock) -> Iterator[MovableStore]:
+def store(
+    request: pytest.FixtureRequest, tmp_path: Path, clock: FakeClock
+) -> Iterator[MovableStore]:
     opening = {
         "embedded": lambda: EmbeddedStore(tmp_path, HEAD, clock),
         "memory": lambda: MemoryStore(HEAD, clock),
@@ -260,7 +262,9 @@ def test_take_over_replaces_the_store_metadata(store: MovableStore) -> None:
     head = Head(b"r" * 32, b"g" * 32, 50, 77, 5, 6, 9)
     notes = {("links", "1"): b"2", ("care", "1"): b"3"}
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}
-    store.replace_metadata(taken := StoreMetadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers))
+    store.replace_metadata(
+        taken := StoreMetadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers)
+    )
     assert (store.metadata(), list(store.metadata().responses)) == (taken, list(answers))
     assert (store.head(), store.own_incarnation) == (head, None)
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)

@@ -44,7 +44,9 @@ _OWNER: Final = b"cluster port"
 MAX_PEERS: Final = 32
 MAX_TOKEN: Final = 1_000
 MAX_INTERVAL_S: Final = 3600
-_CHANGES: Final = LocalRecord("cluster port", "settings", msgpack_encoding(dict[str, tuple[Any, Any]]))
+_CHANGES: Final = LocalRecord(
+    "cluster port", "settings", msgpack_encoding(dict[str, tuple[Any, Any]])
+)
 """The override of each setting, and the startup value that it replaces."""
 _log = get_logger(__name__)
 

@@ -89,7 +89,9 @@ def render(
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge(
-            "room_bytes", "Bytes still available for files.", repository.store.disk_space.available_bytes()
+            "room_bytes",
+            "Bytes still available for files.",
+            repository.store.disk_space.available_bytes(),
         ),
         *_counter_families(counters),
     )

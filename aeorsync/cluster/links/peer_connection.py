@@ -400,7 +400,11 @@ class FullPullTimer:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
                     await changes_reported.wait()
-            if awaited and await blocking.run(self._repository.store.disk_space.available_bytes) >= awaited:
+            if (
+                awaited
+                and await blocking.run(self._repository.store.disk_space.available_bytes)
+                >= awaited
+            ):
                 self._last_at, self._intervals = -self._interval_s(), 1
 
     def postpone(self) -> None:

@@ -84,7 +84,9 @@ FROM_OTHER_CLUSTER: Final = LocalRecord("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
 NO_CONTACT_SINCE: Final = LocalRecord("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
-_MISSED_DELETIONS: Final = LocalRecord("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
+_MISSED_DELETIONS: Final = LocalRecord(
+    "life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]])
+)
 _LAST_RUNNING_AT: Final = LocalRecord("life", "last", msgpack_encoding(int))
 _DELETION_VECTORS: Final = LocalRecord("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000

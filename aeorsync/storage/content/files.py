@@ -139,7 +139,9 @@ def store_chunks(
     fresh = store.touch([chunk.id for chunk in chunks])
     # Compressing takes the most time, so only what the store lacks is compressed.
     wanted = {
-        chunk.id: compress_chunk(chunk.id, chunk.data) if compresses and chunk.codec == PLAIN else chunk
+        chunk.id: compress_chunk(chunk.id, chunk.data)
+        if compresses and chunk.codec == PLAIN
+        else chunk
         for chunk in chunks
         if chunk.id in fresh
     }

@@ -112,7 +112,9 @@ def plan_eviction(
     """
     disk_space = repository.store.disk_space
     total, held = disk_space.total(), repository.store.sizes().chunk_bytes
-    lacking = total // _FREE_SPACE_DIVISOR - disk_space.available_bytes() if disk_space.is_low else 0
+    lacking = (
+        total // _FREE_SPACE_DIVISOR - disk_space.available_bytes() if disk_space.is_low else 0
+    )
     if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.

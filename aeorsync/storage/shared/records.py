@@ -1,7 +1,7 @@
 """Reads and writes all rows of a shared store other than chunks.
 
-`Store` and `storage.store.movable.MovableStore` document the methods. The module-level functions write
-the rows of a commit within the caller's transaction.
+`Store` and `storage.store.movable.MovableStore` document the methods. The module-level functions
+write the rows of a commit within the caller's transaction.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -151,7 +151,9 @@ class Compaction:
         failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
-            locations = self.disk_space.run_with_reserve(lambda: self.packs.append(chunks)) if good else []
+            locations = (
+                self.disk_space.run_with_reserve(lambda: self.packs.append(chunks)) if good else []
+            )
         except OSError as error:
             raise disk_write_error(error, "nothing was lost") from error
         moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, locations, strict=True)}

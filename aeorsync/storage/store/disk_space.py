@@ -116,7 +116,9 @@ class DiskSpace(StorageSpace):
         self._quota_backoff_s = _QUOTA_BACKOFF_S
 
     def available_bytes(self) -> int:
-        return self._spare(self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0)
+        return self._spare(
+            self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0
+        )
 
     def total(self) -> int:
         return DiskUsage.for_folder(self._folder).total

@@ -142,7 +142,9 @@ class EmbeddedStore(Records):
                 self._touched.update(stale)
         return unknown.difference(held)
 
-    def _look_up_indexed(self, ids: Collection[bytes]) -> tuple[dict[bytes, int], dict[bytes, Location]]:
+    def _look_up_indexed(
+        self, ids: Collection[bytes]
+    ) -> tuple[dict[bytes, int], dict[bytes, Location]]:
         """Return touch times of indexed chunks, and locations of those in missing packs."""
         rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
         gone = self._packs.gone({pack for _, _, pack in rows})
@@ -188,7 +190,7 @@ class EmbeddedStore(Records):
 
     def _index_returned_packs(self) -> bool:
         """Index missing packs that have reappeared, and return whether there were any."""
-        if not origin.returned_packs(self, self._packs):
+        if not origin.reappeared_packs(self, self._packs):
             return False
         self._reconcile_packs()
         return True
@@ -200,7 +202,7 @@ class EmbeddedStore(Records):
     def _protected_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
         unread = {_location(location).pack for location in UNREADABLE_CHUNKS.all(self).values()}
-        return unread | origin.returned_packs(self, self._packs)
+        return unread | origin.reappeared_packs(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         read, _ = self._read(ids)

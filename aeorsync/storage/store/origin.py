@@ -73,7 +73,9 @@ def record_open(store: LocalRecordStore, folder: Path) -> None:
         marker.touch(mode=0o600)
     if before.file != now.file:
         NON_VOTING_REASON.write(store, b"copied")
-    elif not before.is_closed and before.boot != now.boot and NON_VOTING_REASON.read(store) is None:
+    elif (
+        not before.is_closed and before.boot != now.boot and NON_VOTING_REASON.read(store) is None
+    ):
         NON_VOTING_REASON.write(store, CRASHED)
     _OPEN_IDENTITY.write(store, _open_identity(marker))
 
@@ -166,7 +168,9 @@ def _marker(path: Path, number: int) -> Path:
     return path.with_name(f"{path.name}-run-{number:08x}")
 
 
-def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, now_ms: int) -> None:
+def reconcile_packs(
+    store: LocalRecordStore, database: Database, packs: Packs, now_ms: int
+) -> None:
     """Compare the packs with the index, and durably remove missing chunks from the index.
 
     A data folder may be assembled from mismatched parts, such as older packs with a newer
@@ -178,8 +182,8 @@ def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, n
                                           end of a pack leave the index, and `PACKS_MISSING_SINCE`
                                           is set until nothing is missing
         a missing pack has reappeared     its chunks are indexed again, even while the node runs
-                                          (`returned_packs`). It may be partly copied, so it stays
-                                          in `MISSING_PACKS` and nothing is appended to it
+                                          (`reappeared_packs`). It may be partly copied, so it
+                                          stays in `MISSING_PACKS` and nothing is appended to it
 
     The numbers of missing packs are never reused, so a disk may reappear at any time. The caller
     holds the write lock.
@@ -210,7 +214,7 @@ def reconcile_packs(store: LocalRecordStore, database: Database, packs: Packs, n
         )
 
 
-def returned_packs(store: LocalRecordStore, packs: Packs) -> set[int]:
+def reappeared_packs(store: LocalRecordStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
     missing = MISSING_PACKS.read(store)
     return find_grown_packs(missing, packs.sizes()) if missing else set()

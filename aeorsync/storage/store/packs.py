@@ -34,7 +34,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.store.disk_space import DiskSpace, is_full, disk_write_error
+from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error, is_full
 
 MAGIC = b"aeorsync pack 1\n"
 SEAL_SIZE = 1 << 30

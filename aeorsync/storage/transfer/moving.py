@@ -27,11 +27,11 @@ from aeorsync.storage.store.base import BEFORE_ALL, PACKS_MISSING_SINCE, UNREADA
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.movable import (
     ARRIVED,
-    MOVING_FROM,
-    MOVED_TO,
     MOVE,
-    StoreMetadata,
+    MOVED_TO,
+    MOVING_FROM,
     MovableStore,
+    StoreMetadata,
     reject_moved_store,
 )
 

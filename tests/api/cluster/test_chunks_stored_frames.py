@@ -48,14 +48,18 @@ class Giver:
 
     async def _bring(self, names: Collection[bytes], *_: object) -> bool:
         found = [plain for plain in self.elsewhere if chunk_id(plain) in names]
-        self.repository.store.put_chunks([compress_chunk(chunk_id(plain), plain) for plain in found])
+        self.repository.store.put_chunks(
+            [compress_chunk(chunk_id(plain), plain) for plain in found]
+        )
         return bool(found)
 
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Iterator[Repository]:
     made = open_repository(tmp_path / "r")
-    made.store.put_chunks([compress_chunk(name, plain) for name, plain in zip(NAMES, PLAIN, strict=True)])
+    made.store.put_chunks(
+        [compress_chunk(name, plain) for name, plain in zip(NAMES, PLAIN, strict=True)]
+    )
     made.flush()
     yield made
     made.close()

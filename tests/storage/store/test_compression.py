@@ -47,7 +47,10 @@ def test_decompression_bomb_is_rejected_whatever_size_it_declares(size: int, sai
 def test_chunks_from_elsewhere_are_checked_before_any_is_stored(
     node: Repository, *, are_plain: bool
 ) -> None:
-    right, wrong = compress_chunk(chunk_id(b"right"), b"right"), compress_chunk(chunk_id(b"right!"), b"wrong!")
+    right, wrong = (
+        compress_chunk(chunk_id(b"right"), b"right"),
+        compress_chunk(chunk_id(b"right!"), b"wrong!"),
+    )
     with pytest.raises(CorruptError):
         node.receive_chunks([right, wrong], are_plain=are_plain)
     assert held(node) == set()

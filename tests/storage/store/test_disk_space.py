@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
-from aeorsync.storage.store.disk_space import DiskUsage, DiskSpace
+from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
 from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove

@@ -11,8 +11,8 @@ from aeorsync.storage.store.notes import (
     FLAG,
     RAW,
     TEXT,
-    RecordEncoding,
     LocalRecordMap,
+    RecordEncoding,
     as_json,
     msgpack_encoding,
 )
@@ -34,7 +34,9 @@ class Point(msgspec.Struct):
         (as_json(Point), Point(3), b'{"x":3}'),
     ],
 )
-def test_note_encodings_are_stable(form: RecordEncoding[object], value: object, data: bytes) -> None:
+def test_note_encodings_are_stable(
+    form: RecordEncoding[object], value: object, data: bytes
+) -> None:
     store, kind = (
         MemoryStore(Head(EMPTY_ROOT, EMPTY_ROOT, 0, 0, 1, 0, 7), SystemClock()),
         LocalRecordMap("a", form),

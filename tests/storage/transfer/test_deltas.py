@@ -33,7 +33,9 @@ def hold(node: Repository, plain: bytes) -> bytes:
 
 
 def delta_of(node: Repository, plain: bytes, *bases: bytes) -> Delta | None:
-    return DeltaEncoder(node).make(compress_chunk(chunk_id(plain), plain), [chunk_id(b) for b in bases])
+    return DeltaEncoder(node).make(
+        compress_chunk(chunk_id(plain), plain), [chunk_id(b) for b in bases]
+    )
 
 
 def test_delta_reconstructs_any_edit(node: Repository) -> None:

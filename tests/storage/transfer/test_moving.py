@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import MOVED_TO, StoreMetadata, MovableStore
+from aeorsync.storage.store.movable import MOVED_TO, MovableStore, StoreMetadata
 from aeorsync.storage.transfer.moving import Move
 from tests.storage.shared.places import Place
 from tests.storage.shortcuts import snapshot

@@ -340,7 +340,10 @@ def _collect_on_a_full_disk(wall: FakeClock) -> Act:
 
     def collect(repository: Repository) -> None:
         room = repository.store.disk_space
-        with patch.object(room, "available_bytes", lambda: 0), patch.object(room, "step", lambda: 3000):
+        with (
+            patch.object(room, "available_bytes", lambda: 0),
+            patch.object(room, "step", lambda: 3000),
+        ):
             GarbageCollector(repository, wall).run()
 
     return collect
