@@ -35,7 +35,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.database import batches
-from aeorsync.storage.store.notes import RAW, LocalRecordMap
+from aeorsync.storage.store.local_records import RAW, LocalRecordMap
 from aeorsync.storage.tree.views import View, is_system_key
 
 LISTED_ACCESS_MS: Final = 3_600_000

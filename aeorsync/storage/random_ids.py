@@ -5,7 +5,7 @@ from typing import Final
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecord, msgpack_encoding
 
 _ID: Final = LocalRecord("database", "id", msgpack_encoding(int))
 

@@ -25,7 +25,13 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord, LocalRecordMap, LocalRecordStore
+from aeorsync.storage.store.local_records import (
+    RAW,
+    TEXT,
+    LocalRecord,
+    LocalRecordMap,
+    LocalRecordStore,
+)
 
 JOINED: Final = LocalRecordMap("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""

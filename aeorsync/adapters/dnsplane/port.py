@@ -29,7 +29,7 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecord, msgpack_encoding
 from aeorsync.wire.limits import MAX_LOGIN_JSON
 
 MAX_CONNECTIONS: Final = 100

@@ -40,7 +40,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import LocalRecord, LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecord, LocalRecordMap, msgpack_encoding
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MAX_COMMIT
 

@@ -23,7 +23,7 @@ from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import FullError
-from aeorsync.storage.store.notes import RAW, LocalRecordMap, as_json
+from aeorsync.storage.store.local_records import RAW, LocalRecordMap, as_json
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
 

@@ -25,7 +25,7 @@ from aeorsync.core.auth import tokens as bearer_tokens
 from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.paths import ROOT, TreePath, ancestors, is_inside, parent
 from aeorsync.errors import BadRequestError, FullError, LockedError
-from aeorsync.storage.store.notes import LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
 from aeorsync.wire.limits import KIB
 
 MAX_TIMEOUT_S: Final = 3600

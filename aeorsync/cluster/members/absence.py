@@ -72,7 +72,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import FLAG, LocalRecord, msgpack_encoding
+from aeorsync.storage.store.local_records import FLAG, LocalRecord, msgpack_encoding
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.tree_nodes import NodesHeader
 

@@ -23,7 +23,7 @@ from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import TEXT, LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import TEXT, LocalRecordMap, msgpack_encoding
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings

@@ -53,7 +53,7 @@ from aeorsync.storage.maintenance.droppable_files import (
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import EVICTION_PERMIT
-from aeorsync.storage.store.notes import TEXT, LocalRecord
+from aeorsync.storage.store.local_records import TEXT, LocalRecord
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.holdings import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB

@@ -24,7 +24,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.store.base import Change, Store
-from aeorsync.storage.store.notes import FLAG, LocalRecordMap
+from aeorsync.storage.store.local_records import FLAG, LocalRecordMap
 from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, read_trees
 from aeorsync.storage.tree.views import NodeCache, View
 

@@ -35,7 +35,7 @@ from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import HAS_FUTURE_STAMPS, Change, Commit, Head, Store
-from aeorsync.storage.store.notes import LocalRecord, LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecord, LocalRecordMap, msgpack_encoding
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 

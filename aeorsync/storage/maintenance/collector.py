@@ -68,7 +68,7 @@ from aeorsync.storage.store.base import (
     Head,
     Store,
 )
-from aeorsync.storage.store.notes import DECIMAL, LocalRecord
+from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
 DAY_MS = 24 * 3_600_000
 GRACE_MS = DAY_MS + TOUCH_MS

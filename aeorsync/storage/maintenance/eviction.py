@@ -36,7 +36,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
 from aeorsync.storage.store.disk_space import format_size
-from aeorsync.storage.store.notes import DECIMAL, LocalRecord, as_json
+from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, as_json
 from aeorsync.storage.tree.views import View
 
 VERSION_SPACE_DIVISOR: Final = 4

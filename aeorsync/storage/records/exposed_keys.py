@@ -22,7 +22,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.store.notes import LocalRecord, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecord, msgpack_encoding
 from aeorsync.storage.tree.views import NodeCache, View
 
 STEP: Final = 5000

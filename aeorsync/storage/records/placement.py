@@ -22,7 +22,7 @@ from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataSto
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.notes import RAW, TEXT, LocalRecord
+from aeorsync.storage.store.local_records import RAW, TEXT, LocalRecord
 from aeorsync.storage.tree.snapshot_records import key_of_path
 from aeorsync.storage.tree.views import is_system_key
 

@@ -51,7 +51,7 @@ from aeorsync.storage.changes.purge import (
 )
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.store.notes import TEXT, LocalRecordMap
+from aeorsync.storage.store.local_records import TEXT, LocalRecordMap
 from aeorsync.storage.tree.snapshot_records import (
     HISTORY_PREFIXES,
     PURGES,

@@ -23,7 +23,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import RecordCache
-from aeorsync.storage.store.notes import DECIMAL, LocalRecord
+from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")
 REVOKED_UNTIL: Final = LocalRecord("members", "revoked until", DECIMAL)

@@ -19,7 +19,7 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.storage.store.notes import FLAG, LocalRecord, LocalRecordMap, as_json
+from aeorsync.storage.store.local_records import FLAG, LocalRecord, LocalRecordMap, as_json
 
 MAX_ENDED: Final = 200
 MAX_WAITING: Final = 100

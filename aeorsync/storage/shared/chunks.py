@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.compression import is_intact
-from aeorsync.storage.store.notes import LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
 _SMALL_WRITE_BYTES: Final = 64 << 10

@@ -48,8 +48,13 @@ from aeorsync.storage.shared.bucket import Bucket, is_local
 from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
+from aeorsync.storage.store.local_records import (
+    RAW,
+    LocalRecord,
+    LocalRecordStore,
+    msgpack_encoding,
+)
 from aeorsync.storage.store.movable import MOVE, reject_moved_store
-from aeorsync.storage.store.notes import RAW, LocalRecord, LocalRecordStore, msgpack_encoding
 
 _CLAIMED: Final = LocalRecord(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""

@@ -23,7 +23,7 @@ import msgspec
 
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.notes import (
+from aeorsync.storage.store.local_records import (
     DECIMAL,
     FLAG,
     RAW,

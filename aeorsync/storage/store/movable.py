@@ -13,7 +13,7 @@ import msgspec
 
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.notes import TEXT, LocalRecord, msgpack_encoding
+from aeorsync.storage.store.local_records import TEXT, LocalRecord, msgpack_encoding
 
 MOVE: Final = "move"
 MOVING_FROM: Final = LocalRecord(MOVE, "from", TEXT)

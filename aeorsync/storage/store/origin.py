@@ -34,7 +34,12 @@ from aeorsync.runtime.disk.durable import sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.notes import RAW, LocalRecord, LocalRecordStore, msgpack_encoding
+from aeorsync.storage.store.local_records import (
+    RAW,
+    LocalRecord,
+    LocalRecordStore,
+    msgpack_encoding,
+)
 from aeorsync.storage.store.packs import Packs
 from aeorsync.storage.store.tables import insert_locations, write_note
 

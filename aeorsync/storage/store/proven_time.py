@@ -14,7 +14,7 @@ from typing import Final
 from aeorsync.core.hlc import EARLIEST_MS, wall_ms
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import MAINTENANCE_NOTES, Store
-from aeorsync.storage.store.notes import DECIMAL, LocalRecord
+from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
 PACE: Final = 24
 _PROVEN: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)

@@ -48,8 +48,8 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.database import REMEDY, Database, batches
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
+from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.movable import StoreMetadata
-from aeorsync.storage.store.notes import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
 HEAD: Final = LocalRecord("head", "current", msgpack_encoding(Head))

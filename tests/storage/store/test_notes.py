@@ -6,7 +6,7 @@ import pytest
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.store.base import Head
-from aeorsync.storage.store.notes import (
+from aeorsync.storage.store.local_records import (
     DECIMAL,
     FLAG,
     RAW,
