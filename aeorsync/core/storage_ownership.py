@@ -23,7 +23,7 @@ intermediary, raises an error before this module is consulted (`storage.shared.b
 removed from a bucket. `is_lost` is called whenever a read, an upload, a check or a pack rewrite
 finds data that does not match the index (``_lose`` of each store). One step needs neither, because
 it is reversible: at startup, a node omits data that its packs do not contain
-(`storage.store.origin`).
+(`storage.store.startup_checks`).
 
 A storage location is identified by its marks: names that only one history of one database has
 written there (`determine_ownership`). A copy of a database has all marks that were written before

@@ -32,7 +32,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.origin import CRASHED
+from aeorsync.storage.store.startup_checks import CRASHED
 from aeorsync.wire.peers import Standing, Taken
 
 Nodes = frozenset[int]
@@ -304,7 +304,7 @@ class OwnVote:
     voters are left, it votes after a complete pull from all other members.
 
     The same applies to a node that may have been restored from an older copy, and may have lost
-    writes that it acknowledged (`storage.store.origin`,
+    writes that it acknowledged (`storage.store.startup_checks`,
     `PeerPositions.acknowledges_lost_changes`). A node that crashed cannot be distinguished from a
     copy of a running machine. But if it cannot reach any voter, most likely all nodes lost power.
     It is then enough that this node and the nodes that it has pulled from completely form a

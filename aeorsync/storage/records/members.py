@@ -32,7 +32,7 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import read_record
 from aeorsync.storage.store.local_records import FLAG, LocalRecord, msgpack_encoding
-from aeorsync.storage.store.origin import NON_VOTING_REASON
+from aeorsync.storage.store.startup_checks import NON_VOTING_REASON
 from aeorsync.storage.tree.views import Child, View
 
 MEMBERS: Final = join(SYSTEM, "members")

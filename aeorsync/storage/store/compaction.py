@@ -33,8 +33,8 @@ from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error
-from aeorsync.storage.store.origin import MISSING_PACKS, find_grown_packs
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
+from aeorsync.storage.store.startup_checks import MISSING_PACKS, find_grown_packs
 from aeorsync.storage.store.tables import write_end
 
 _PAGE = 1 << 16

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.core.storage_ownership import is_garbage, is_lost
 from aeorsync.errors import CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.storage.store import origin
+from aeorsync.storage.store import startup_checks
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     EVICTION_PERMIT,
@@ -90,7 +90,7 @@ class EmbeddedStore(Records):
             self._lock = FolderLock(folder)
             undo.callback(self._lock.release)
             self.disk_space = DiskSpace(folder, self._wall)
-            origin.require_own_log(self._file)
+            startup_checks.require_own_log(self._file)
             self.disk_space.last = partial(truncate_uncommitted_offline, folder)
             self._database = self.disk_space.run_with_reserve(partial(Database, self._file))
             undo.callback(self._database.close)
@@ -99,8 +99,8 @@ class EmbeddedStore(Records):
             self.disk_space.last = partial(truncate_uncommitted, self._packs, self._database.rows)
             self._head = self.disk_space.run_with_reserve(lambda: self._read_head(first_head))
             self.disk_space.run_with_reserve(self._reconcile_packs)
-            self.disk_space.run_with_reserve(lambda: origin.record_open(self, folder))
-            origin.mark_log(self._database, self._file)
+            self.disk_space.run_with_reserve(lambda: startup_checks.record_open(self, folder))
+            startup_checks.mark_log(self._database, self._file)
             kept = KEPT.read(self)
             undo.pop_all()
         self._kept = -1 if kept is None else kept
@@ -190,19 +190,19 @@ class EmbeddedStore(Records):
 
     def _index_returned_packs(self) -> bool:
         """Index missing packs that have reappeared, and return whether there were any."""
-        if not origin.reappeared_packs(self, self._packs):
+        if not startup_checks.reappeared_packs(self, self._packs):
             return False
         self._reconcile_packs()
         return True
 
     def _reconcile_packs(self) -> None:
         with self._database.write_lock:
-            origin.reconcile_packs(self, self._database, self._packs, self._wall.now_ms())
+            startup_checks.reconcile_packs(self, self._database, self._packs, self._wall.now_ms())
 
     def _protected_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
         unread = {_location(location).pack for location in UNREADABLE_CHUNKS.all(self).values()}
-        return unread | origin.reappeared_packs(self, self._packs)
+        return unread | startup_checks.reappeared_packs(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         read, _ = self._read(ids)
@@ -380,9 +380,9 @@ class EmbeddedStore(Records):
         try:
             with suppress(UnavailableError, CorruptError):
                 self.commit(Commit(self._head, self._head))
-                origin.record_pack_sizes(self, self._packs)
-                origin.record_clean_close(self, self._folder)
-                origin.unmark_log(self._database, self._file)
+                startup_checks.record_pack_sizes(self, self._packs)
+                startup_checks.record_clean_close(self, self._folder)
+                startup_checks.unmark_log(self._database, self._file)
         finally:
             self._database.close()
             self.disk_space.save()

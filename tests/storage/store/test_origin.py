@@ -10,9 +10,9 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store import origin
+from aeorsync.storage.store import startup_checks
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.origin import CRASHED, NON_VOTING_REASON
+from aeorsync.storage.store.startup_checks import CRASHED, NON_VOTING_REASON
 from tests.storage.stores import pack_files
 from tests.support.repositories import files, get, open_repository, put
 
@@ -52,11 +52,14 @@ def test_restored_folder_is_detected_as_a_copy_but_a_restarted_one_is_not(
 def test_unclean_shutdown_raises_doubt_only_after_a_reboot(
     tmp_path: Path, boot: str, expected: bytes | None
 ) -> None:
-    with patch.object(origin, "_read_boot_id", return_value="one"), opened(tmp_path) as node:
+    with (
+        patch.object(startup_checks, "_read_boot_id", return_value="one"),
+        opened(tmp_path) as node,
+    ):
         node.store.close = lambda: None  # as if it were killed
     node.store._database.close()
     node.store._lock.release()
-    with patch.object(origin, "_read_boot_id", return_value=boot):
+    with patch.object(startup_checks, "_read_boot_id", return_value=boot):
         assert doubts(tmp_path) == expected
 
 

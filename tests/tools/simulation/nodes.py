@@ -17,7 +17,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit, Head
-from aeorsync.storage.store.origin import NON_VOTING_REASON
+from aeorsync.storage.store.startup_checks import NON_VOTING_REASON
 from aeorsync.storage.tree.views import is_within
 from tests.tools.simulation.disk import Disk
 from tests.tools.simulation.history import BrokenError, History, Past, Seen
