@@ -43,7 +43,7 @@ class HistoryHandover:
 
     @property
     def problem(self) -> str | None:
-        """Why versions are left, if a node has said so."""
+        """The reason why versions remain, if a node has reported one."""
         return next(iter(self._refusals.values()), None) if self.left else None
 
     def forget(self) -> None:

@@ -95,7 +95,7 @@ class Holdings:
         repository.add_commit_listener(self._on_commit)
 
     def _on_commit(self, committed: Committed) -> None:
-        """In the writer thread: note that a file was written here that belongs elsewhere."""
+        """In the writer thread: detect a local write of a file that belongs on other nodes."""
         if self.has_surplus or not self._placement.is_limited:
             return
         written = (row.key for row in committed.changes if not row.via)

@@ -467,7 +467,7 @@ class RemoteVerification:
     async def verify(self, node: int, past: list[str]) -> bool:
         """Have a node read all files that it has not read yet; return whether it has them all.
 
-        ``past`` are the hex roots of the trees of snapshots and forks.
+        ``snapshot_roots`` are the hex roots of the trees of snapshots and forks.
         """
         asked = node, self._repository.head.root, past
         if self._done == asked:
