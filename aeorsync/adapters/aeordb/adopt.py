@@ -178,7 +178,7 @@ def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content
         CorruptError: A chunk is missing or damaged, or the chunks do not add up to the size.
     """
     if len(ids) > size // MIN_AVERAGE_CHUNK + MAX_EXTRA_CHUNKS:
-        raise CorruptError("the file is cut into more chunks than any file needs")
+        raise CorruptError("the file has more chunks than any file needs")
 
     def store(name: bytes, body: bytes) -> None:
         repository.receive_chunks([compress_chunk(name, body)])

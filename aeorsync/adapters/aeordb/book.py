@@ -67,8 +67,8 @@ def refuse_shared(store: Store) -> None:
     """Reject AeorDB peers on a shared store, whose other processes lack this database."""
     if store.is_shared:
         raise DeniedError(
-            "a node with --store shared cannot sync with AeorDB nodes; link these to an aeorsync"
-            " node with a data folder, and that one to this node"
+            "a node with --store shared cannot sync with AeorDB nodes; connect them to an "
+            "aeorsync node with a data folder, and connect that node to this one"
         )
 
 

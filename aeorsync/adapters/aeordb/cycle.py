@@ -128,8 +128,8 @@ class AeordbBatch:
 async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     """Pull and apply all changes since the last cycle."""
     if context.link.start_time is not None:
-        text = "an AeorDB node does not say when its files were written"
-        raise ConflictError(f"{text}; take the start_time from this link")
+        text = "an AeorDB node does not report when its files were written"
+        raise ConflictError(f"{text}; remove the start_time from this peer connection")
     progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await blocking.run(context.book.acked, context.link.id)
@@ -241,7 +241,7 @@ async def request_changes(
 def _validate_response(context: AeordbContext, response: AeordbDiff) -> AeordbDiff:
     root = response.root_hash
     if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
-        raise BadRequestError(f"{context.link.address} sent a root that is none")
+        raise BadRequestError(f"{context.link.address} sent an invalid root hash")
     return response
 
 
@@ -261,7 +261,9 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
         if is_private(told.path):
             continue
         if told.path in found:
-            problems.append(Problem(redact(told.path[:_MAX_SHOWN]), "it was told of twice"))
+            problems.append(
+                Problem(redact(told.path[:_MAX_SHOWN]), "the peer listed the path twice")
+            )
         else:
             found[told.path] = told
     for gone in (*changes.files_deleted, *changes.symlinks_deleted):
@@ -405,7 +407,7 @@ def _read(
         return ReportedState(path, mark, Kind.FILE, content_type=shown, had=had), file
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
-        raise BadRequestError("the target of the link is empty, too long or not printable")
+        raise BadRequestError("the target of the symlink is empty, too long or not printable")
     return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, had=had), None
 
 

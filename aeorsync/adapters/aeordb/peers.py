@@ -178,7 +178,7 @@ class AeordbPeers:
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:
             await link.record_node_id(peer.node_id)
-        link.apply_event(ConnectionEvent.CONNECTED, "looking how it is")
+        link.apply_event(ConnectionEvent.CONNECTED, "checking its health")
         return AeordbSession(link, peer, self._book)
 
     async def record_missing_chunks(self) -> None:
@@ -354,7 +354,10 @@ class AeordbPullers:
         records = await blocking.run(_possible_aeordb_peers, records, self.book, self.links_book)
         given = self._given(records)
         if await blocking.run(_any_resolves_to, request.host, records):
-            _log.info("peer is not told anything until it is known which it is", host=request.host)
+            _log.info(
+                "no changes are sent to this host until it is identified as a peer",
+                host=request.host,
+            )
             return AeordbPuller(None, is_ready=False, given=given)
         return AeordbPuller(None, is_ready=True, given=given)
 

@@ -166,14 +166,16 @@ class AeordbRemote:
             async for piece in pieces:
                 response += piece
                 if len(response) > limit:
-                    raise TooLargeError(f"{self.address} answered {path} with over {limit} bytes")
+                    raise TooLargeError(
+                        f"{self.address} responded to {path} with more than {limit} bytes"
+                    )
         return bytes(response)
 
     def _parse(self, data: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(data, type=shape)
         except DECODE_ERRORS as error:
-            raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
+            raise BadRequestError(f"{self.address} sent a malformed response: {error}") from error
 
 
 @dataclass(slots=True)
@@ -193,7 +195,7 @@ class AeordbPeer:
         look = await self.remote.look()
         trip = (wall.monotonic() - began) * 1e3
         if look.health.status not in _RUNNING_STATUSES:
-            return f"it says that it is {look.health.status!r:.50}"
+            return f"the peer reports the status {look.health.status!r:.50}"
         if look.date_ms is None:
             return None
         # The response was generated about halfway through the round trip, within that second.

@@ -116,10 +116,14 @@ async def make(call: Call) -> Json[ShareLink]:
     """Create a public link, using AeorDB's request format."""
     body = await call.body(ShareLinkRequest)
     if len(body.paths) != 1:
-        raise BadRequestError("a public link shows one path; share the folder that has them all")
+        raise BadRequestError(
+            "a public link covers exactly one path; share a folder that contains all of the paths"
+        )
     allowed = frozenset(body.permissions or "-r--l---") - _UNSET
     if allowed != _UPLOAD_FLAGS and not ("r" in allowed and allowed <= _VIEW_FLAGS):
-        raise BadRequestError("a public link is for looking (-r--l---) or handing in (c-------)")
+        raise BadRequestError(
+            "a public link allows either viewing (-r--l---) or uploading (c-------)"
+        )
     link = PublicLinkRequest(path=body.paths[0], hand_in=allowed == _UPLOAD_FLAGS)
     request = KeyRequest(expires_in_days=body.expires_in_days, public_link=link)
     base = _origin(body.base_url) or link_base_url(call)

@@ -126,7 +126,9 @@ def encode(message: Answer | Asked) -> bytes:
     """Encode a message as a frame. A message larger than `MAX_FRAME` is rejected."""
     body = msgspec.json.encode(message)
     if len(body) > MAX_FRAME:
-        raise BadRequestError(f"a message has at most {MAX_FRAME} bytes; this has {len(body)}")
+        raise BadRequestError(
+            f"a message can have at most {MAX_FRAME} bytes; this one has {len(body)}"
+        )
     return _HEAD.pack(len(body)) + body
 
 
@@ -134,7 +136,9 @@ def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
     """Return the body length stated in a frame header of ``HEAD_SIZE`` bytes."""
     length: int = _HEAD.unpack(head)[0]
     if length > most:
-        raise BadRequestError(f"a message has at most {most} bytes here; this says {length}")
+        raise BadRequestError(
+            f"a message can have at most {most} bytes here; its header states {length}"
+        )
     return length
 
 

@@ -288,7 +288,8 @@ def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]
     if token:
         if len(token) > MAX_TOKEN or token != token.strip():
             raise BadRequestError(
-                f"cluster_auth_token has at most {MAX_TOKEN} characters, and no blank at its ends"
+                f"cluster_auth_token can have at most {MAX_TOKEN} characters, and must not "
+                "begin or end with whitespace"
             )
         values["cluster_token"] = token
     if interval_s is not None:
@@ -298,7 +299,7 @@ def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]
         values["sync_interval"] = interval_s
     peers = change.cluster_peers or ()
     if len(peers) > MAX_PEERS:
-        raise BadRequestError(f"cluster_peers must be at most {MAX_PEERS}")
+        raise BadRequestError(f"cluster_peers can have at most {MAX_PEERS} entries")
     return values, [parse_address(one if "://" in one else f"http://{one}") for one in peers]
 
 

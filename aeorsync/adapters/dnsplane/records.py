@@ -121,7 +121,7 @@ class RecordFiles:
             try:
                 found = known.get(version.content.hash) or self._record_in(version)
             except BadRequestError as error:
-                _log.warning("file holds no record", path=path, reason=error.message)
+                _log.warning("file is not a valid DNS record", path=path, reason=error.message)
                 found = self._last_record(view, path)
             else:
                 if len(self._known) < MAX_KNOWN:
@@ -252,7 +252,9 @@ class Senders:
         last = _SENDERS.at(name).read(self._repository)
         if last is None:
             if len(_SENDERS.all(self._repository)) >= MAX_SENDERS:
-                raise OverloadedError(f"{MAX_SENDERS} nodes have sent records; no other may")
+                raise OverloadedError(
+                    f"the maximum of {MAX_SENDERS} nodes that may send records has been reached"
+                )
             return True
         return max(snapshot.seq, 1) > last[0] or (snapshot.timestamp_unix or 0) > last[1]
 

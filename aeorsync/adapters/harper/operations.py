@@ -156,8 +156,8 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> 
         node_id = (await joiner_of(call).join(request, is_host=True)).node_id
     elif known is None:
         raise BadRequestError(
-            f"{name:.80} is no node of this cluster: authorization needs a root key of it as"
-            " password; nothing was changed"
+            f"{name:.80} is not a node of this cluster: authorization needs one of its root "
+            "keys as the password; nothing was changed"
         )
     else:
         if link_to(node, known) is None:
@@ -180,8 +180,8 @@ async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None)
     fact = None if node_id is None else facts.get(node_id)
     if fact is None or fact.zone != str(order.shard):
         raise BadRequestError(
-            f"a node says itself in which shard it is: start {_name(order):.80} with --zone"
-            f" {order.shard!s:.80}; nothing was changed"
+            f"each node sets its own shard: start {_name(order):.80} with --zone "
+            f"{order.shard!s:.80}; nothing was changed"
         )
 
 
@@ -406,7 +406,7 @@ async def find_node(call: Call, name: str) -> int | None:
             answering = await node.member.fetch_node_id_at(_route_to_url(call, name))
             found = [one for one in known.keys() - removed if one == answering]
     if len(found) > 1:
-        raise BadRequestError(f"{len(found)} nodes are called {name:.80}; say the port, too")
+        raise BadRequestError(f"{len(found)} nodes are called {name:.80}; specify the port too")
     return next(iter(found), None)
 
 
@@ -436,8 +436,8 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerSettings:
     directions = {_DIRECTION_BY_FLAGS.get((one.subscribe, one.publish)) for one in subscriptions}
     if not directions or None in directions:
         raise BadRequestError(
-            "each subscription needs subscribe, publish or both; leave subscriptions out for"
-            " everything; nothing was changed"
+            "each subscription needs subscribe, publish or both; omit subscriptions to sync "
+            "everything; nothing was changed"
         )
     if len(directions) > 1:
         raise BadRequestError(

@@ -100,7 +100,7 @@ class HistoryHandover:
                 "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
             )
         except (NotFoundError, DeniedError):
-            return "it needs an upgrade to take them"
+            return "the node must be upgraded before it can receive them"
         try:
             return msgspec.json.decode(reply, type=FetchPastReply).problem
         except msgspec.MsgspecError as error:
@@ -108,7 +108,7 @@ class HistoryHandover:
 
 
 def _unreachable(node: int) -> UnavailableError:
-    return UnavailableError(f"node {node} has to take old versions, and cannot be reached")
+    return UnavailableError(f"node {node} must receive old versions, but cannot be reached")
 
 
 async def fetch_past(
@@ -118,7 +118,7 @@ async def fetch_past(
     contents = await blocking.run(_listed_contents, repository, files)
     left, problem = await source.fetch_files(contents, is_own=True)
     if left and problem is None:
-        problem = "no node that it can reach has them"
+        problem = "none of its reachable peers has them"
     return FetchPastReply(problem if left else None)
 
 

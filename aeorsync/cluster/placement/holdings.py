@@ -116,7 +116,9 @@ class Holdings:
         confirmed = await self.confirmed(spare)
         released.restrict_to(one.mark for one in confirmed)
         self.has_surplus |= len(confirmed) < len(spare)
-        _log.info("files asked for", spare=len(spare), confirmed=len(released))
+        _log.info(
+            "confirmations requested for surplus files", spare=len(spare), confirmed=len(released)
+        )
         return released
 
     def _may_release(self) -> bool:
@@ -219,7 +221,7 @@ class Holdings:
             )
             return msgspec.json.decode(response, type=HoldingReply)
         except (AeorError, msgspec.MsgspecError) as error:
-            _log.info("a node does not confirm its files", node_id=node_id, reason=str(error))
+            _log.info("a node did not confirm its files", node_id=node_id, reason=str(error))
             return None
 
     # Confirming files for a node that releases them or leaves the cluster

@@ -144,8 +144,8 @@ class Departure:
             return
         if not await self._others():
             raise ConflictError(
-                "no other node that takes all files can be reached, so this one cannot leave;"
-                " nothing was changed"
+                "no other node that replicates all files can be reached, so this node cannot "
+                "leave; nothing was changed"
             )
         await blocking.run(self._require_enough)
         await self._set_leaving(by, leaving=True)
@@ -164,8 +164,8 @@ class Departure:
         link = self._holdings.link_to(keepers[0]) if keepers else None
         if link is None:
             raise ConflictError(
-                "a node cannot remove itself: ask another one, or let this one leave first"
-                " (aeorsync cluster leave)"
+                "a node cannot remove itself: send the request to another node, or let this "
+                "node leave first (aeorsync cluster leave)"
             )
         remote = self._dial(link.record.address)  # the link closes during this request
         try:
@@ -242,7 +242,10 @@ class Departure:
         if not is_proven:
             problem = self._proof.problem or problem
         if not self._is_writer:
-            problem += "; what stays here is listed by aeorsync policies diverged"
+            problem += (
+                "; the changes that exist only on this node are listed by aeorsync policies "
+                "diverged"
+            )
         self._update_state(keeper, problem)
         return digest
 
@@ -436,10 +439,10 @@ class Handover:
         path, share = from_key(one.key), self._placement.share(one.key)
         holders = self._placement.holders(path) or ()
         if share is not None and len(holders) < (share.copies or 1):
-            return f"too few nodes are left that could keep {path}"
+            return f"too few nodes are left that could store {path}"
         reached = {one.record.node_id for one in self._holdings.links().values() if one.is_active}
         away = next((node for node in holders if node not in reached), None)
-        return None if away is None else f"node {away} has to take {path}, and cannot be reached"
+        return None if away is None else f"node {away} must receive {path}, but cannot be reached"
 
 
 class RemoteVerification:
