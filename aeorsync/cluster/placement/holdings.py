@@ -109,15 +109,15 @@ class Holdings:
         if not await blocking.run(self._may_release):
             return NO_DROPPABLE_FILES
         digest = await blocking.run(lambda: self._placement.digest)
-        spare = await blocking.run(self._spare)
-        released = await blocking.run(self._begin, spare, digest)
+        surplus = await blocking.run(self._spare)
+        released = await blocking.run(self._begin, surplus, digest)
         if not released:
             return released
-        confirmed = await self.confirmed(spare)
+        confirmed = await self.confirmed(surplus)
         released.restrict_to(one.mark for one in confirmed)
-        self.has_surplus |= len(confirmed) < len(spare)
+        self.has_surplus |= len(confirmed) < len(surplus)
         _log.info(
-            "confirmations requested for surplus files", spare=len(spare), confirmed=len(released)
+            "confirmations requested for surplus files", spare=len(surplus), confirmed=len(released)
         )
         return released
 
@@ -126,17 +126,17 @@ class Holdings:
         return self._placement.is_limited and not self._placement.is_leaving
 
     def _spare(self) -> list[SurplusFile]:
-        spare: list[SurplusFile] = []
+        surplus: list[SurplusFile] = []
         with closing(survey(self.repository)) as steps:
             for found in steps:
-                spare += found.spare
-                if len(spare) >= MAX_DROPPED_FILES:
+                surplus += found.spare
+                if len(surplus) >= MAX_DROPPED_FILES:
                     break
-        return spare[:MAX_DROPPED_FILES]
+        return surplus[:MAX_DROPPED_FILES]
 
-    def _begin(self, spare: Sequence[SurplusFile], digest: str) -> DroppableFiles:
+    def _begin(self, surplus: Sequence[SurplusFile], digest: str) -> DroppableFiles:
         """Begin a release of those files that this node has not promised to keep."""
-        parts = {one: partition_of(from_key(one.key)) for one in spare}
+        parts = {one: partition_of(from_key(one.key)) for one in surplus}
         with self._lock:
             since = self._wall.monotonic() - PROMISE_S
             self._promised = {part: at for part, at in self._promised.items() if at > since}
@@ -159,10 +159,10 @@ class Holdings:
 
         return is_fresh
 
-    async def confirmed(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
+    async def confirmed(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
-        holders = await blocking.run(self._holders, spare)
-        self.lost = {one for one in spare if one.is_past and one not in holders}
+        holders = await blocking.run(self._holders, surplus)
+        self.lost = {one for one in surplus if one.is_past and one not in holders}
         asked: defaultdict[int, list[SurplusFile]] = defaultdict(list)
         for one, nodes in holders.items():
             for node in nodes:
@@ -173,10 +173,10 @@ class Holdings:
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
-    def _holders(self, spare: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
+    def _holders(self, surplus: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
         """Return the nodes that must confirm each file, omitting files with too few nodes."""
         found: dict[SurplusFile, tuple[int, ...]] = {}
-        for one in spare:
+        for one in surplus:
             share = self._placement.share(one.key)
             nodes = self._placement.holders(from_key(one.key))
             if share is not None and nodes is not None and len(nodes) >= (share.copies or 1):
