@@ -160,8 +160,8 @@ class Departure:
 
         Raises ConflictError if this node may not be switched off yet.
         """
-        keepers = await self._full_replicas() if self._now.done else []
-        link = self._holdings.link_to(keepers[0]) if keepers else None
+        replicas = await self._full_replicas() if self._now.done else []
+        link = self._holdings.link_to(replicas[0]) if replicas else None
         if link is None:
             raise ConflictError(
                 "a node cannot remove itself: send the request to another node, or let this "
@@ -225,28 +225,28 @@ class Departure:
                 if not await self._files.complete(digest):
                     return None
             await self._check_new_trees()
-            keepers = await self._full_replicas()
-            is_proven = True
-            if keepers and (len(keepers) == 1 or digest):
-                past = await blocking.run(self._snapshot_roots)
-                is_proven = await self._proof.verify(keepers[0], past)
-            if keepers and is_proven:
-                await self._hand_over_history(keepers)
+            replicas = await self._full_replicas()
+            is_verified = True
+            if replicas and (len(replicas) == 1 or digest):
+                snapshot_roots = await blocking.run(self._snapshot_roots)
+                is_verified = await self._proof.verify(replicas[0], snapshot_roots)
+            if replicas and is_verified:
+                await self._hand_over_history(replicas)
         except AeorError as error:
             self._update_state(None, error.message)
             return confirmed
-        keeper = keepers[0] if keepers and is_proven else None
-        if keeper is not None and not self._now.done:
-            _log.info("this node may be switched off", kept_by=keeper)
+        replica = replicas[0] if replicas and is_verified else None
+        if replica is not None and not self._now.done:
+            _log.info("this node may be switched off", kept_by=replica)
         problem = "no other reachable node has everything yet"
-        if not is_proven:
+        if not is_verified:
             problem = self._proof.problem or problem
         if not self._is_writer:
             problem += (
                 "; the changes that exist only on this node are listed by aeorsync policies "
                 "diverged"
             )
-        self._update_state(keeper, problem)
+        self._update_state(replica, problem)
         return digest
 
     async def _check_new_trees(self) -> None:
@@ -256,24 +256,24 @@ class Departure:
             await self._trees.fetch_incomplete_trees()
             self._checked_roots = roots
 
-    async def _hand_over_history(self, keepers: list[int]) -> None:
+    async def _hand_over_history(self, replicas: list[int]) -> None:
         """Hand over deleted files and old versions, unless nodes that stay have got them."""
         receivers = self._history.receivers
         if not receivers or not receivers <= await self._others():
             self._update_state(None, "handing over deleted files and old versions")
-            await self._history.run(keepers)
+            await self._history.run(replicas)
 
-    def _update_state(self, keeper: int | None, problem: str) -> None:
+    def _update_state(self, replica: int | None, problem: str) -> None:
         if self._now.removed or self._must_retry:
             return
-        if keeper is None:
+        if replica is None:
             self._now = LeavingState(leaving=True, problem=problem)
             return
         self._now = LeavingState(
             leaving=True,
             done=True,
             deleted=self._files.deleted + self._history.left,
-            kept_by=keeper,
+            kept_by=replica,
             problem=self._history.problem,
         )
 
@@ -293,7 +293,7 @@ class Departure:
     async def _full_replicas(self) -> list[int]:
         """Return up to two other nodes that have all fully replicated data."""
         head, others = self._repository.head, await self._others()
-        past = await blocking.run(self._snapshot_roots)
+        snapshot_roots = await blocking.run(self._snapshot_roots)
         taken = Nodes()
         if self._is_writer:
             taken = await self._acknowledged_by(head.seq)
@@ -304,7 +304,7 @@ class Departure:
         found: list[int] = []
         for node in sorted(others):
             has_tree = await self._node_has_trees(node, [head.root.hex()])
-            has_all = (node in taken or has_tree) and await self._node_has_trees(node, past)
+            has_all = (node in taken or has_tree) and await self._node_has_trees(node, snapshot_roots)
             # Two leaving nodes could rely on each other. But the changes that the peer pulled
             # include this node's leaving flag, so whichever node checks last sees the other's
             # flag.
@@ -467,17 +467,17 @@ class RemoteVerification:
         # The unreadable file or the progress so far; None before the first request.
         self.problem: str | None = None
 
-    async def verify(self, node: int, past: list[str]) -> bool:
+    async def verify(self, node: int, snapshot_roots: list[str]) -> bool:
         """Have a node read all files that it has not read yet; return whether it has them all.
 
         ``snapshot_roots`` are the hex roots of the trees of snapshots and forks.
         """
-        asked = node, self._repository.head.root, past
+        asked = node, self._repository.head.root, snapshot_roots
         if self._done == asked:
             return True
         if self._node != node:
             self._node, self._verified = node, set()
-        steps = all_files(self._repository, map(bytes.fromhex, past))
+        steps = all_files(self._repository, map(bytes.fromhex, snapshot_roots))
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
                 files = [one for one in found if one.mark not in self._verified]
