@@ -55,71 +55,71 @@ class AdoptionResult:
     conflict: bool = False  # whether the new version is in conflict with another
 
 
-def adopt(draft: Draft, finding: ReportedState) -> AdoptionResult:
+def adopt(draft: Draft, reported: ReportedState) -> AdoptionResult:
     """Create a version for a state that a peer reports, unless the version exists.
 
     Raises:
         AeorError: The path cannot be written. Nothing was changed.
     """
-    entry = draft.entry(to_key(finding.path))
-    if finding.kind is None:
-        return _adopt_deletion(draft, finding, entry)
-    context = None if entry is None else _known_context(finding, entry)
+    entry = draft.entry(to_key(reported.path))
+    if reported.kind is None:
+        return _adopt_deletion(draft, reported, entry)
+    context = None if entry is None else _known_context(reported, entry)
     if context is not None:
-        seen = union(context, () if finding.had is None else finding.had.context)
-        return AdoptionResult(KnownState(finding.kind, finding.mark, seen))
-    context = context_of_change(finding.had, entry)
-    _make_parents(draft, finding.path)
-    state = _state(draft, finding, entry, context)
-    version = draft.write(finding.path, state, context)
-    draft.mark_possible_collision(finding.path)
+        seen = union(context, () if reported.had is None else reported.had.context)
+        return AdoptionResult(KnownState(reported.kind, reported.mark, seen))
+    context = context_of_change(reported.had, entry)
+    _make_parents(draft, reported.path)
+    state = _state(draft, reported, entry, context)
+    version = draft.write(reported.path, state, context)
+    draft.mark_possible_collision(reported.path)
     seen = union(version.vector, (version.dot,))
     return AdoptionResult(
-        KnownState(finding.kind, finding.mark, seen),
+        KnownState(reported.kind, reported.mark, seen),
         changed=True,
-        conflict=_is_conflict(draft, finding.path),
+        conflict=_is_conflict(draft, reported.path),
     )
 
 
-def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -> AdoptionResult:
+def _adopt_deletion(draft: Draft, reported: ReportedState, entry: Entry | None) -> AdoptionResult:
     live = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
-    if not live or finding.had is None:
+    if not live or reported.had is None:
         return AdoptionResult(None)
-    context = finding.had.context
+    context = reported.had.context
     known = [version for version in live if covers(context, version.dot)]
     # If the peer deleted an older version, omit the base hash, so that newer versions survive as a
     # conflict.
     best = max(known or live, key=lambda version: version.rank)
     base = best.content.hash if len(known) == len(live) == 1 else b""
-    draft.write(finding.path, state_of(best, deleted=True, base=base, author=NO_AUTHOR), context)
-    return AdoptionResult(None, changed=True, conflict=_is_conflict(draft, finding.path))
+    draft.write(reported.path, state_of(best, deleted=True, base=base, author=NO_AUTHOR), context)
+    return AdoptionResult(None, changed=True, conflict=_is_conflict(draft, reported.path))
 
 
-def _known_context(finding: ReportedState, entry: Entry) -> Vector | None:
+def _known_context(reported: ReportedState, entry: Entry) -> Vector | None:
     """Return the reported state's context, if a local version equals or replaced it."""
-    equal = [version for version in entry.versions if _is_same(finding, version)]
+    equal = [version for version in entry.versions if _is_same(reported, version)]
     if equal:
         return union(*(union(version.vector, (version.dot,)) for version in equal))
-    had: Vector = () if finding.had is None else finding.had.context
+    had: Vector = () if reported.had is None else reported.had.context
     # The peer reports the base of a local edit, and has not seen that edit yet.
     is_older = any(
         not version.deleted
-        and version.kind == finding.kind
-        and version.base == finding.content.hash != b""
+        and version.kind == reported.kind
+        and version.base == reported.content.hash != b""
         and not covers(had, version.dot)
         for version in entry.versions
     )
     return had if is_older else None
 
 
-def _is_same(finding: ReportedState, version: Version) -> bool:
-    if version.deleted or version.kind != finding.kind:
+def _is_same(reported: ReportedState, version: Version) -> bool:
+    if version.deleted or version.kind != reported.kind:
         return False
-    if finding.kind == Kind.SYMLINK:
-        return absolute_target(finding.path, version.target) == absolute_target(
-            finding.path, finding.target
+    if reported.kind == Kind.SYMLINK:
+        return absolute_target(reported.path, version.target) == absolute_target(
+            reported.path, reported.target
         )
-    return version.content.hash == finding.content.hash
+    return version.content.hash == reported.content.hash
 
 
 def _is_leaf(version: Version) -> bool:
@@ -127,22 +127,22 @@ def _is_leaf(version: Version) -> bool:
 
 
 def _state(
-    draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector
+    draft: Draft, reported: ReportedState, entry: Entry | None, context: Vector
 ) -> PathState:
     """Return the state to write; fields that AeorDB does not have keep their values."""
     seen = [] if entry is None else [v for v in entry.versions if covers(context, v.dot)]
     before = max(seen, key=lambda version: version.rank, default=None)
     is_edit = before is not None and not before.deleted
-    content = finding.content
-    if finding.kind == Kind.SYMLINK:
-        target = finding.target.encode()
+    content = reported.content
+    if reported.kind == Kind.SYMLINK:
+        target = reported.target.encode()
         content = Content(content_hash(target), len(target))
     return PathState(
-        kind=finding.kind or Kind.FILE,
+        kind=reported.kind or Kind.FILE,
         content=content,
-        target=finding.target,
+        target=reported.target,
         content_type=modes.restrict_read_bits(
-            finding.content_type, before.restricted_read_bits if before else 0
+            reported.content_type, before.restricted_read_bits if before else 0
         ),
         executable=before.executable if before is not None and is_edit else False,
         mtime=draft.now_ms * 1_000_000,

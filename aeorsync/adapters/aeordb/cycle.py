@@ -501,7 +501,7 @@ def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
 async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
     """Create versions for the new changes of a batch. Durable on return."""
     futures = [
-        (finding, context.repository.commit(partial(adopt, finding=finding)))
+        (finding, context.repository.commit(partial(adopt, reported=finding)))
         for finding in part.new_changes
     ]
     for finding, future in futures:
