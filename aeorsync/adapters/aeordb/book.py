@@ -131,8 +131,8 @@ class AeordbPeerBook:
 
     def follow(self, link: int, followed: PullProgress) -> None:
         """Record the pull progress of a peer connection."""
-        with self._transaction() as base:
-            base.execute(
+        with self._transaction() as database:
+            database.execute(
                 "INSERT OR REPLACE INTO peers VALUES (?, ?)",
                 (link, msgspec.msgpack.encode(followed)),
             )
@@ -173,17 +173,17 @@ class AeordbPeerBook:
         ``seen`` has None for absent paths. ``listing`` is the number of the full listing that
         contained the states, or of the latest full listing.
         """
-        with self._transaction() as base:
+        with self._transaction() as database:
             for key, had in seen.items():
                 if had is None:
-                    base.execute("DELETE FROM had WHERE link = ? AND key = ?", (link, key))
+                    database.execute("DELETE FROM had WHERE link = ? AND key = ?", (link, key))
                 else:
-                    base.execute(
+                    database.execute(
                         "INSERT OR REPLACE INTO had VALUES (?, ?, ?, ?, ?, ?)",
                         (link, key, had.kind, had.mark, _pack(had.context), listing),
                     )
                 mark = GONE if had is None else had.mark
-                base.execute(
+                database.execute(
                     "DELETE FROM given WHERE link = ?1 AND key = ?2 AND turn <= (SELECT max(turn)"
                     " FROM given WHERE link = ?1 AND key = ?2 AND mark = ?3)",
                     (link, key, mark),
@@ -191,8 +191,8 @@ class AeordbPeerBook:
 
     def list_again(self, link: int, keys: Iterable[bytes], listing: int) -> None:
         """Record that a full listing had these paths, with unchanged states."""
-        with self._transaction() as base:
-            base.executemany(
+        with self._transaction() as database:
+            database.executemany(
                 "UPDATE had SET listing = ? WHERE link = ? AND key = ?",
                 ((listing, link, key) for key in keys),
             )
@@ -219,22 +219,22 @@ class AeordbPeerBook:
 
         A response without states reuses the previous number.
         """
-        with self._transaction() as base:
-            told, acked = self._turns(link)
+        with self._transaction() as database:
+            last_sent, acked = self._turns(link)
             if not states:
-                return told
-            base.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, told + 1, acked))
+                return last_sent
+            database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, last_sent + 1, acked))
             for key, had in states.items():
                 state = (had.mark, _pack(had.context))
-                base.execute(
+                database.execute(
                     "DELETE FROM given WHERE link = ? AND key = ? AND mark = ? AND context = ?",
                     (link, key, *state),
                 )
-                base.execute(
+                database.execute(
                     "INSERT INTO given VALUES (?, ?, ?, ?, ?, ?, ?, 0)",
-                    (link, key, told + 1, had.kind, *state, now_ms),
+                    (link, key, last_sent + 1, had.kind, *state, now_ms),
                 )
-            return told + 1
+            return last_sent + 1
 
     def acked(self, link: int) -> int:
         """Return the number of the last response that the peer is known to have fully applied."""
@@ -242,19 +242,19 @@ class AeordbPeerBook:
 
     def ack(self, link: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
-        with self._transaction() as base:
-            told, _ = self._turns(link)
+        with self._transaction() as database:
+            last_sent, _ = self._turns(link)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
             turn = min(turn, _MAX_TURN)
-            turns = (link, max(told, turn), turn)
-            base.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
-            base.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
+            turns = (link, max(last_sent, turn), turn)
+            database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
+            database.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
 
     def doubt(self) -> None:
         """Mark all sent states as uncertain, after a peer did not get all requested chunks."""
-        with self._transaction() as base:
-            base.execute("UPDATE given SET doubt = 1")
+        with self._transaction() as database:
+            database.execute("UPDATE given SET doubt = 1")
 
     def past(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys of states sent up to a response, except uncertain states."""
@@ -271,17 +271,17 @@ class AeordbPeerBook:
 
     def clear_pending(self, link: int, keys: Iterable[bytes]) -> None:
         """Delete the sent states of paths that are now in sync with the peer."""
-        with self._transaction() as base:
-            base.executemany(
+        with self._transaction() as database:
+            database.executemany(
                 "DELETE FROM given WHERE link = ? AND key = ?", ((link, key) for key in keys)
             )
 
     # SQLite
 
     def _delete(self, link: int, *tables: str) -> None:
-        with self._transaction() as base:
+        with self._transaction() as database:
             for table in tables:
-                base.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
+                database.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
 
     def _turns(self, link: int) -> tuple[int, int]:
         row = self._one("SELECT told, acked FROM turns WHERE link = ?", link)
