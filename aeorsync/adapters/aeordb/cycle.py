@@ -139,12 +139,12 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
         # The number is stored before the listing starts and is never reused, because an
         # interrupted listing proves nothing about missing paths.
         await blocking.run(_save_progress, context, progress)
-    told, problems = merge_changes(response)
-    report = CycleReport(entries_sent=len(told), root=response.root_hash, is_comparable=False)
+    change, problems = merge_changes(response)
+    report = CycleReport(entries_sent=len(change), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in split_into_batches(
-        ((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS
+        ((one, _size(one)) for one in change), PART_BYTES, MAX_BATCH_PATHS
     ):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
@@ -212,8 +212,8 @@ async def _apply_unreported_deletions(
     after, book, link = b"", context.book, context.link.id
     while keys := await blocking.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
-        had = await blocking.run(book.had, link, keys)
-        gone = [key for key in keys if key not in had and from_key(key) not in live]
+        observed = await blocking.run(book.had, link, keys)
+        gone = [key for key in keys if key not in observed and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
         report = await _apply_batch(context, changes_made, wanted, progress, report)
     return report
@@ -257,15 +257,15 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
         AeordbChange(x.path, Kind.FILE, x) for x in (*changes.files_added, *changes.files_modified)
     ]
     links = (*changes.symlinks_added, *changes.symlinks_modified)
-    for told in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
-        if is_private(told.path):
+    for change in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
+        if is_private(change.path):
             continue
-        if told.path in found:
+        if change.path in found:
             problems.append(
-                Problem(redact(told.path[:_MAX_SHOWN]), "the peer listed the path twice")
+                Problem(redact(change.path[:_MAX_SHOWN]), "the peer listed the path twice")
             )
         else:
-            found[told.path] = told
+            found[change.path] = change
     for gone in (*changes.files_deleted, *changes.symlinks_deleted):
         if not is_private(gone.path):
             found.setdefault(gone.path, AeordbChange(gone.path, None))
@@ -331,24 +331,24 @@ def make_batch(
     """Classify changes as known states, new changes or problems. Blocking and read-only."""
     part = AeordbBatch()
     keyed: dict[bytes, tuple[AeordbChange, TreePath]] = {}
-    for told in group:
+    for change in group:
         try:
-            path = _parse_path(told.path)
+            path = _parse_path(change.path)
         except AeorError as error:
-            part.problems.append(_problem(told.path, error))
+            part.problems.append(_problem(change.path, error))
             continue
         if wanted.passes(path):
-            keyed[to_key(path)] = (told, path)
-    had = context.book.had(context.link.id, keyed)
-    given = context.book.given(context.link.id, keyed)
+            keyed[to_key(path)] = (change, path)
+    observed = context.book.had(context.link.id, keyed)
+    sent = context.book.given(context.link.id, keyed)
     with context.repository.view() as view:
-        for key, (told, path) in keyed.items():
+        for key, (change, path) in keyed.items():
             try:
                 _classify_change(
-                    context, view, part, (key, path, told), had.get(key), given.get(key, [])
+                    context, view, part, (key, path, change), observed.get(key), sent.get(key, [])
                 )
             except AeorError as error:
-                part.problems.append(_problem(told.path, error))
+                part.problems.append(_problem(change.path, error))
     return part
 
 
@@ -364,70 +364,70 @@ def _classify_change(
     view: View,
     part: AeordbBatch,
     what: tuple[bytes, TreePath, AeordbChange],
-    had: KnownState | None,
-    given: Sequence[SentState],
+    observed: KnownState | None,
+    sent: Sequence[SentState],
 ) -> None:
     """Classify one change as a known state, a new change or a deferred path.
 
     Raises:
         AeorError: The change is invalid.
     """
-    key, path, told = what
-    had = _last_had(context, had, given)
-    if told.kind is None:
-        if had is None or find_state_context(GONE, had, given) is not None:
+    key, path, change = what
+    observed = _last_had(context, observed, sent)
+    if change.kind is None:
+        if observed is None or find_state_context(GONE, observed, sent) is not None:
             part.seen[key] = None
-        elif not _is_deferred(context, key, given):
-            part.new_changes.append(ReportedState(path, GONE, had=had))
+        elif not _is_deferred(context, key, sent):
+            part.new_changes.append(ReportedState(path, GONE, had=observed))
         return
-    finding, file = _read(path, told, had)
+    reported, file = _read(path, change, observed)
     size = 0 if file is None else file.size
-    ours = _local_states(context.repository, view, finding, size)
-    known = find_state_context(finding.mark, had, [*given, *ours])
+    ours = _local_states(context.repository, view, reported, size)
+    known = find_state_context(reported.mark, observed, [*sent, *ours])
     if known is not None:
-        part.seen[key] = KnownState(told.kind, finding.mark, known)
+        part.seen[key] = KnownState(change.kind, reported.mark, known)
         return
-    if _is_deferred(context, key, given):
+    if _is_deferred(context, key, sent):
         return
-    part.new_changes.append(finding)
+    part.new_changes.append(reported)
     if file is not None:
         part.ids[key] = file
 
 
 def _read(
-    path: TreePath, told: AeordbChange, had: KnownState | None
+    path: TreePath, change: AeordbChange, observed: KnownState | None
 ) -> tuple[ReportedState, _File | None]:
     """Validate a change. Return its state, and its chunks if it is a file."""
-    item = told.item
+    item = change.item
     if isinstance(item, AeordbFile):
         file = _read_file(item)
         kind = (item.content_type or "")[:MAX_CONTENT_TYPE]
         shown = kind if kind.isprintable() else ""
         mark = file_mark(file.ids)
-        return ReportedState(path, mark, Kind.FILE, content_type=shown, had=had), file
+        return ReportedState(path, mark, Kind.FILE, content_type=shown, had=observed), file
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
         raise BadRequestError("the target of the symlink is empty, too long or not printable")
-    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, had=had), None
+    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, had=observed), None
 
 
 def _last_had(
-    context: AeordbContext, had: KnownState | None, given: Sequence[SentState]
+    context: AeordbContext, observed: KnownState | None, sent: Sequence[SentState]
 ) -> KnownState | None:
     """Return the last state that the peer certainly had."""
-    sure = [one for one in given if one.turn <= context.acked and not one.is_doubtful]
+    sure = [one for one in sent if one.turn <= context.acked and not one.is_doubtful]
     if not sure:
-        return had
+        return observed
     last = sure[-1]
-    known = union(last.context, () if had is None else had.context)
+    known = union(last.context, () if observed is None else observed.context)
     return KnownState(last.kind, last.mark, known)
 
 
-def _is_deferred(context: AeordbContext, key: bytes, given: Sequence[SentState]) -> bool:
+def _is_deferred(context: AeordbContext, key: bytes, sent: Sequence[SentState]) -> bool:
     """Defer a path if the peer may not have applied a sent state yet. Return whether it was."""
     is_young = any(
         one.turn > context.acked and not one.is_doubtful and context.now_ms - one.at < DEFER_MS
-        for one in given
+        for one in sent
     )
     if is_young:
         context.deferred.add(key)
@@ -441,16 +441,16 @@ def _read_file(item: AeordbFile) -> _File:
 
 
 def _local_states(
-    repository: Repository, view: View, finding: ReportedState, size: int
+    repository: Repository, view: View, reported: ReportedState, size: int
 ) -> Iterator[KnownState]:
     """Yield the states of local versions that may equal the reported state."""
-    entry = view.entry(to_key(finding.path))
+    entry = view.entry(to_key(reported.path))
     for version in entry.versions if entry is not None else ():
-        if version.deleted or version.kind != finding.kind:
+        if version.deleted or version.kind != reported.kind:
             continue
-        if finding.kind == Kind.FILE and version.content.size != size:
+        if reported.kind == Kind.FILE and version.content.size != size:
             continue
-        mark = mark_of(repository, finding.path, version)
+        mark = mark_of(repository, reported.path, version)
         yield KnownState(version.kind, mark, union(version.vector, (version.dot,)))
 
 
@@ -464,7 +464,7 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
     missing = await blocking.run(context.repository.store.touch, sizes)
     await blocking.run(_drop_oversized, context.repository, part, sizes, missing)
     missing.intersection_update(
-        name for finding in part.new_changes for name in _chunk_ids(part, finding)
+        name for reported in part.new_changes for name in _chunk_ids(part, reported)
     )
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
     for batch in split_into_batches(wanted, BATCH_BYTES, BATCH_IDS):
@@ -484,41 +484,41 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
 def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
     """Read each changed file in full and compute its content hash. Blocking."""
     proven: list[ReportedState] = []
-    for finding in part.new_changes:
-        file = part.ids.get(to_key(finding.path))
+    for reported in part.new_changes:
+        file = part.ids.get(to_key(reported.path))
         if file is None:
-            proven.append(finding)
+            proven.append(reported)
             continue
         try:
             content = assemble(context.repository, file.ids, file.size)
         except CorruptError as error:
-            part.problems.append(_problem(finding.path, error))
+            part.problems.append(_problem(reported.path, error))
         else:
-            proven.append(replace(finding, content=content))
+            proven.append(replace(reported, content=content))
     part.new_changes = proven
 
 
 async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
     """Create versions for the new changes of a batch. Durable on return."""
     futures = [
-        (finding, context.repository.commit(partial(adopt, reported=finding)))
-        for finding in part.new_changes
+        (reported, context.repository.commit(partial(adopt, reported=reported)))
+        for reported in part.new_changes
     ]
-    for finding, future in futures:
+    for reported, future in futures:
         try:
             adopted = await blocking.await_result(future)
         except AeorError as error:
             if error.status >= 500:  # noqa: PLR2004 - an error of the disk, not of this path
                 raise
-            part.problems.append(_problem(finding.path, error))
+            part.problems.append(_problem(reported.path, error))
             continue
-        part.seen[to_key(finding.path)] = adopted.had
+        part.seen[to_key(reported.path)] = adopted.had
         part.changed += adopted.changed
         part.conflicts += adopted.conflict
 
 
-def _chunk_ids(part: AeordbBatch, finding: ReportedState) -> Sequence[bytes]:
-    file = part.ids.get(to_key(finding.path))
+def _chunk_ids(part: AeordbBatch, reported: ReportedState) -> Sequence[bytes]:
+    file = part.ids.get(to_key(reported.path))
     return () if file is None else file.ids
 
 
@@ -550,13 +550,13 @@ def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
 
 def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:
     kept: list[ReportedState] = []
-    for finding in part.new_changes:
-        file = part.ids.get(to_key(finding.path))
-        reason = None if file is None else why(finding, file)
+    for reported in part.new_changes:
+        file = part.ids.get(to_key(reported.path))
+        reason = None if file is None else why(reported, file)
         if reason is None:
-            kept.append(finding)
+            kept.append(reported)
         else:
-            part.problems.append(Problem(finding.path, reason))
+            part.problems.append(Problem(reported.path, reason))
     part.new_changes = kept
 
 
@@ -604,12 +604,12 @@ def _record_states(
 def _record_listed_paths(
     context: AeordbContext, group: Sequence[AeordbChange], listing: int
 ) -> None:
-    keys = [_raw_key(told.path) for told in group]
+    keys = [_raw_key(change.path) for change in group]
     context.book.list_again(context.link.id, keys, listing)
 
 
-def _size(told: AeordbChange) -> int:
-    return told.item.size if isinstance(told.item, AeordbFile) else 0
+def _size(change: AeordbChange) -> int:
+    return change.item.size if isinstance(change.item, AeordbFile) else 0
 
 
 def _with_problems(report: CycleReport, problems: Sequence[Problem]) -> CycleReport:
