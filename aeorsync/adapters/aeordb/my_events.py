@@ -41,8 +41,8 @@ async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
         yield _PING
-        while (turn := await watch.next_wakeup()) is not None:
-            if turn.keepalive is not None:
-                yield turn.keepalive
-            if turn.heartbeat is not None:
+        while (wakeup := await watch.next_wakeup()) is not None:
+            if wakeup.keepalive is not None:
+                yield wakeup.keepalive
+            if wakeup.heartbeat is not None:
                 yield _PING
