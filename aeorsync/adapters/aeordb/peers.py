@@ -277,20 +277,20 @@ class _PageFiller:
         key, entry = step.key, step.entry
         if key is None or key in self._sent or is_private(from_key(key)):
             return
-        had = self._book.had(self._link, [key]).get(key)
-        state = self._state(key, entry, had)
-        if state is None or state.mark == (GONE if had is None else had.mark):
+        observed = self._book.had(self._link, [key]).get(key)
+        state = self._state(key, entry, observed)
+        if state is None or state.mark == (GONE if observed is None else observed.mark):
             self._in_sync.append(key)
             return
         self._sent[key] = state
-        self._page.add_for(key, entry, 0 if had is None else had.kind)
+        self._page.add_for(key, entry, 0 if observed is None else observed.kind)
 
     def note(self, now_ms: int) -> int:
         """Record the states that the page sends, and return the response number."""
         self._book.clear_pending(self._link, self._in_sync)
         return self._book.record_sent_states(self._link, self._sent, now_ms)
 
-    def _state(self, key: bytes, entry: Entry | None, had: KnownState | None) -> KnownState | None:
+    def _state(self, key: bytes, entry: Entry | None, observed: KnownState | None) -> KnownState | None:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
         visible = None if entry is None else visible_versions(entry)
         if entry is None or visible is None or not visible.is_live:
@@ -299,7 +299,7 @@ class _PageFiller:
         if version.kind == Kind.DIRECTORY:
             return KnownState(0, GONE, entry.context)
         is_alone = len(entry.versions) == 1
-        if is_alone and had is not None and covers(had.context, version.dot):
+        if is_alone and observed is not None and covers(observed.context, version.dot):
             return None
         context = union(version.vector, (version.dot,))
         return KnownState(version.kind, mark_of(self._repository, from_key(key), version), context)
