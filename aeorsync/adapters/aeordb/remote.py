@@ -192,14 +192,14 @@ class AeordbPeer:
     async def unsettled(self, wall: WallClock) -> str | None:
         """Check the node's health and clock. Return the reason why syncing is blocked, or None."""
         began, sent = wall.monotonic(), wall.now_ms()
-        look = await self.remote.look()
+        probe = await self.remote.look()
         trip = (wall.monotonic() - began) * 1e3
-        if look.health.status not in _RUNNING_STATUSES:
-            return f"the peer reports the status {look.health.status!r:.50}"
-        if look.date_ms is None:
+        if probe.health.status not in _RUNNING_STATUSES:
+            return f"the peer reports the status {probe.health.status!r:.50}"
+        if probe.date_ms is None:
             return None
         # The response was generated about halfway through the round trip, within that second.
-        offset = look.date_ms + _DATE_MS / 2 - (sent + trip / 2)
+        offset = probe.date_ms + _DATE_MS / 2 - (sent + trip / 2)
         self.clock = ClockEstimate(offset, trip, 0.0, self.clock.samples + 1)
         if abs(offset) <= MAX_AHEAD_MS + _DATE_MS:
             return None
