@@ -146,8 +146,8 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, in AeorDB's format."""
     path = paths.parse(Query.from_call(call).text("path") or "")
     found = await blocking.run(_links_to, call.node, call.caller, path)
-    told = (record for record in found if not is_link_path_hidden(record, call.caller.access))
-    links = [_to_share_link(call.node, link_base_url(call), record) for record in told]
+    visible = (record for record in found if not is_link_path_hidden(record, call.caller.access))
+    links = [_to_share_link(call.node, link_base_url(call), record) for record in visible]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
 
 
