@@ -261,8 +261,8 @@ class Admin:
             return []
         member = self._node.member
         others = await member.roster.current_ids() - {member.node_id}
-        places = await asyncio.gather(*map(member.links.discovery.find_member_address, others))
-        urls = [*(one.address for one in member.peers()), *filter(None, places)]
+        located = await asyncio.gather(*map(member.links.discovery.find_member_address, others))
+        urls = [*(one.address for one in member.peers()), *filter(None, located)]
         known = {urlsplit(url).netloc: url for url in urls}
         unknown_addresses = [one for one in addresses if urlsplit(one).netloc not in known]
         if unknown_addresses:
@@ -274,11 +274,11 @@ class Admin:
 
 def _role(change: AdminChange) -> dict[str, bool | None]:
     """Return the role fields that a message sets for this node."""
-    said = {
+    fields = {
         "replica_only": change.cluster_replica_only,
         "reject_local_writes": change.cluster_reject_local_writes,
     }
-    return {name: value for name, value in said.items() if value is not None}
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]:
