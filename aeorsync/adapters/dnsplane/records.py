@@ -86,9 +86,9 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
         raise BadRequestError(f"a record is not a JSON object: {error}") from error
     if len(plain) > MAX_RECORD:
         raise BadRequestError(f"a record has at most {MAX_RECORD} bytes; one has {len(plain)}")
-    facts = [fields.get(fact) for fact in _IDENTITY_FIELDS]
-    identity = plain if facts[-1] is None else msgspec.json.encode(facts)
-    words = [_UNUSUAL.sub("_", one).strip("._") for one in facts[:2] if isinstance(one, str)]
+    identity_values = [fields.get(fact) for fact in _IDENTITY_FIELDS]
+    identity = plain if identity_values[-1] is None else msgspec.json.encode(identity_values)
+    words = [_UNUSUAL.sub("_", one).strip("._") for one in identity_values[:2] if isinstance(one, str)]
     start = "-".join(word for word in words if word)[:_LONGEST] or "record"
     return plain, identity, f"{start}-{blake3(identity).hexdigest(6)}{_SUFFIX}"
 
