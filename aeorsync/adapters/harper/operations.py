@@ -80,41 +80,41 @@ routes = Routes()
 # Nodes
 
 
-async def add_node(call: Call, order: ClusterNodeTerms) -> Done:
+async def add_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Add a node to the cluster, or update the connection to an existing member."""
-    await _connect(call, order, to_terms(order.subscriptions))
-    return Done(f"Successfully added '{_name(order)}' to cluster")
+    await _connect(call, operation, to_terms(operation.subscriptions))
+    return Done(f"Successfully added '{_name(operation)}' to cluster")
 
 
-async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
+async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Update a node's subscriptions, or add the node if it is unknown."""
-    known = await find_node(call, _name(order))
+    known = await find_node(call, _name(operation))
     link = None if known is None else link_to(call.node, known)
     terms = PeerSettings()
-    if link is None or order.subscriptions is not None:
+    if link is None or operation.subscriptions is not None:
         before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
-        wanted = order.subscriptions
+        wanted = operation.subscriptions
         terms = to_terms(None if wanted is None else merge_subscriptions(before, wanted))
-    await _connect(call, order, terms)
-    return Done(f"Successfully updated '{_name(order)}'")
+    await _connect(call, operation, terms)
+    return Done(f"Successfully updated '{_name(operation)}'")
 
 
-async def remove_node(call: Call, order: RemoveNode) -> Done:
+async def remove_node(call: Call, operation: RemoveNode) -> Done:
     """Permanently remove a node from the cluster."""
-    member, node_id = call.node.member, await find_node(call, order.hostname)
+    member, node_id = call.node.member, await find_node(call, operation.hostname)
     if node_id is None:
-        raise NotFoundError(f"{order.hostname:.80} does not exist")
+        raise NotFoundError(f"{operation.hostname:.80} does not exist")
     if node_id in await member.roster.members():
         await member.remove_member(node_id, call.intent)
         await member.forget_peer(node_id)
     else:
         await member.remove_peer(node_id)
-    return Done(f"Successfully removed '{order.hostname}' from cluster")
+    return Done(f"Successfully removed '{operation.hostname}' from cluster")
 
 
-async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
+async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
     """Replace this node's peer connections with connections to the given nodes."""
-    all_terms = [(one, _name(one), to_terms(one.subscriptions)) for one in order.connections]
+    all_terms = [(one, _name(one), to_terms(one.subscriptions)) for one in operation.connections]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
     for one, name, terms in all_terms:
@@ -132,24 +132,24 @@ async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
     return Done(f"Cluster {text} configured.", [*failed])
 
 
-async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> int:
+async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings) -> int:
     """Connect to a node and return its ID. A node without a cluster joins this cluster."""
-    node, name = call.node, _name(order)
-    revoked = [parse_serial(one) for one in order.revoked_certificates]
-    if order.start_time is not None:
-        parse_start(order.start_time, node.wall.now_ms())
+    node, name = call.node, _name(operation)
+    revoked = [parse_serial(one) for one in operation.revoked_certificates]
+    if operation.start_time is not None:
+        parse_start(operation.start_time, node.wall.now_ms())
     known = await find_node(call, name)
-    await _check_shard(call, order, known)
-    location = order.url or order.hostname  # a known node may be given by name instead
+    await _check_shard(call, operation, known)
+    location = operation.url or operation.hostname  # a known node may be given by name instead
     # A node identifies itself only if it belongs to this cluster.
-    if order.authorization is not None and (
+    if operation.authorization is not None and (
         known is None or await node.member.fetch_node_id_at(_route_to_url(call, location)) != known
     ):
         request = JoiningRequest(
             address=_route_to_url(call, location),
-            key=_key(order.authorization),
-            verify_tls=order.verify_tls,
-            start_time=UNSET if order.start_time is None else order.start_time,
+            key=_key(operation.authorization),
+            verify_tls=operation.verify_tls,
+            start_time=UNSET if operation.start_time is None else operation.start_time,
             sync_paths=terms.sync_paths,
             direction=terms.direction,
         )
@@ -172,24 +172,24 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerSettings) -> 
     return node_id
 
 
-async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None) -> None:
+async def _check_shard(call: Call, operation: ClusterNodeTerms, node_id: int | None) -> None:
     """Check that the node's own zone matches the shard in the request."""
-    if order.shard is None:
+    if operation.shard is None:
         return
     facts = await blocking.run(call.node.member.roster.facts.all)
     fact = None if node_id is None else facts.get(node_id)
-    if fact is None or fact.zone != str(order.shard):
+    if fact is None or fact.zone != str(operation.shard):
         raise BadRequestError(
-            f"each node sets its own shard: start {_name(order):.80} with --zone "
-            f"{order.shard!s:.80}; nothing was changed"
+            f"each node sets its own shard: start {_name(operation):.80} with --zone "
+            f"{operation.shard!s:.80}; nothing was changed"
         )
 
 
-def _name(order: ClusterNodeTerms) -> str:
+def _name(operation: ClusterNodeTerms) -> str:
     """Return the node name that a request uses."""
-    if not (order.hostname or order.url):
+    if not (operation.hostname or operation.url):
         raise BadRequestError("hostname or url is required; nothing was changed")
-    return order.hostname or order.url
+    return operation.hostname or operation.url
 
 
 def _key(stated: Credentials | str) -> str:
@@ -208,7 +208,7 @@ def _key(stated: Credentials | str) -> str:
 # Connections
 
 
-async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
+async def cluster_status(call: Call, _operation: ShowCluster) -> ClusterConnections:
     """Return the status of the peer connections."""
     node, peers = call.node, await peer_states(call.node)
     names = await blocking.run(node.member.node_names)
@@ -275,10 +275,10 @@ def _format_date(at_ms: int) -> str | None:
 # Routes
 
 
-async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
+async def set_routes(call: Call, operation: SetRoutes) -> RoutesSet:
     """Connect to nodes. Existing peer connections are unchanged."""
     reply = RoutesSet("cluster routes successfully set", [], [])
-    for route, address in [(one, _route_to_url(call, one)) for one in order.routes]:
+    for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
         link = _link_at(call, address)
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
@@ -294,15 +294,15 @@ async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
     return reply
 
 
-async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
+async def get_routes(call: Call, _operation: GetRoutes) -> list[AnyRoute]:
     """List the routes."""
     return [_url_to_route(call, peer.address) for peer in call.node.member.peers()]
 
 
-async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
+async def delete_routes(call: Call, operation: DeleteRoutes) -> RoutesDeleted:
     """Remove peer connections."""
     reply = RoutesDeleted("cluster routes successfully deleted", [], [])
-    for route, address in [(one, _route_to_url(call, one)) for one in order.routes]:
+    for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
         if link := _link_at(call, address):
             await call.node.member.remove_peer(link.node_id)
         (reply.deleted if link else reply.skipped).append(route)
@@ -403,8 +403,8 @@ async def find_node(call: Call, name: str) -> int | None:
     if not found:
         # The node may be at an address that this node does not know yet.
         with suppress(BadRequestError):
-            answering = await node.member.fetch_node_id_at(_route_to_url(call, name))
-            found = [one for one in known.keys() - removed if one == answering]
+            responder_id = await node.member.fetch_node_id_at(_route_to_url(call, name))
+            found = [one for one in known.keys() - removed if one == responder_id]
     if len(found) > 1:
         raise BadRequestError(f"{len(found)} nodes are called {name:.80}; specify the port too")
     return next(iter(found), None)
