@@ -46,7 +46,7 @@ class HistoryHandover:
         """The reason why versions remain, if a node has reported one."""
         return next(iter(self._refusals.values()), None) if self.left else None
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the result of the last handover."""
         self.receivers, self.left = frozenset(), 0
         self._refusals.clear()
@@ -57,7 +57,7 @@ class HistoryHandover:
         Raises `UnavailableError` if one of the nodes does not respond. The caller should then
         retry.
         """
-        self.forget()
+        self.reset()
         await blocking.run(
             remove_surplus_versions, self._repository
         )  # the others may have done so already

@@ -221,7 +221,7 @@ class Departure:
         try:
             if digest != confirmed:
                 self._now = LeavingState(leaving=True)
-                self._history.forget()
+                self._history.reset()
                 if not await self._files.complete(digest):
                     return None
             await self._check_new_trees()
