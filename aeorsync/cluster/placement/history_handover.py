@@ -39,16 +39,16 @@ class HistoryHandover:
         self._refusals: dict[int, str] = {}
         # The nodes that the last complete handover relies on; empty before there was one.
         self.receivers: frozenset[int] = frozenset()
-        self.left = 0  # versions that none of them has
+        self.remaining_count = 0  # versions that none of them has
 
     @property
     def problem(self) -> str | None:
         """The reason why versions remain, if a node has reported one."""
-        return next(iter(self._refusals.values()), None) if self.left else None
+        return next(iter(self._refusals.values()), None) if self.remaining_count else None
 
     def reset(self) -> None:
         """Discard the result of the last handover."""
-        self.receivers, self.left = frozenset(), 0
+        self.receivers, self.remaining_count = frozenset(), 0
         self._refusals.clear()
 
     async def run(self, nodes: Sequence[int]) -> None:
@@ -69,7 +69,7 @@ class HistoryHandover:
                 left.update(one.mark for one in files)
         finally:
             await blocking.run(steps.close)
-        self.receivers, self.left = frozenset(nodes), len(left)
+        self.receivers, self.remaining_count = frozenset(nodes), len(left)
 
     async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""

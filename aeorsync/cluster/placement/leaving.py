@@ -272,7 +272,7 @@ class Departure:
         self._now = LeavingState(
             leaving=True,
             done=True,
-            deleted=self._files.deleted + self._history.left,
+            deleted=self._files.deleted + self._history.remaining_count,
             kept_by=replica,
             problem=self._history.problem,
         )
