@@ -110,7 +110,7 @@ class Holdings:
             return NO_DROPPABLE_FILES
         digest = await blocking.run(lambda: self._placement.digest)
         surplus = await blocking.run(self._spare)
-        released = await blocking.run(self._begin, surplus, digest)
+        released = await blocking.run(self._begin_release, surplus, digest)
         if not released:
             return released
         confirmed = await self.confirmed(surplus)
@@ -134,7 +134,7 @@ class Holdings:
                     break
         return surplus[:MAX_DROPPED_FILES]
 
-    def _begin(self, surplus: Sequence[SurplusFile], digest: str) -> DroppableFiles:
+    def _begin_release(self, surplus: Sequence[SurplusFile], digest: str) -> DroppableFiles:
         """Begin a release of those files that this node has not promised to keep."""
         parts = {one: partition_of(from_key(one.key)) for one in surplus}
         with self._lock:
