@@ -143,10 +143,10 @@ class Holdings:
             marks = (one.mark for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
             EVICTION_PERMIT.write(self.repository, permit)  # which ends any other release
-            self._released = DroppableFiles(marks, digest, self._make_freshness_check(), permit)
+            self._released = DroppableFiles(marks, digest, self._make_expiry_check(), permit)
             return self._released
 
-    def _make_freshness_check(self) -> Callable[[], bool]:
+    def _make_expiry_check(self) -> Callable[[], bool]:
         """Return a function that checks that `RELEASE_S` has not elapsed.
 
         The wall clock is checked too, because the monotonic clock may stop during suspend.
