@@ -113,7 +113,7 @@ class Holdings:
         released = await blocking.run(self._begin_release, surplus, digest)
         if not released:
             return released
-        confirmed = await self.confirmed(surplus)
+        confirmed = await self.files_confirmed_by_holders(surplus)
         released.restrict_to(one.mark for one in confirmed)
         self.has_surplus |= len(confirmed) < len(surplus)
         _log.info(
@@ -159,7 +159,7 @@ class Holdings:
 
         return is_fresh
 
-    async def confirmed(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
+    async def files_confirmed_by_holders(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
         holders = await blocking.run(self._holders, surplus)
         self.lost = {one for one in surplus if one.is_past and one not in holders}

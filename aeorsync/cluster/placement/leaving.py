@@ -412,7 +412,7 @@ class Handover:
         Unconfirmed files move to the end of the queue.
         """
         some = list(islice(self._left, _BATCH_FILES))
-        confirmed = set(await self._holdings.confirmed(some))
+        confirmed = set(await self._holdings.files_confirmed_by_holders(some))
         for one in some:
             del self._left[one]
         # Do not wait for old versions that their holders cannot obtain.
