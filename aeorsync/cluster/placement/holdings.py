@@ -161,7 +161,7 @@ class Holdings:
 
     async def files_confirmed_by_holders(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
-        holders = await blocking.run(self._holders, surplus)
+        holders = await blocking.run(self._required_holders, surplus)
         self.lost = {one for one in surplus if one.is_past and one not in holders}
         asked: defaultdict[int, list[SurplusFile]] = defaultdict(list)
         for one, nodes in holders.items():
@@ -173,7 +173,7 @@ class Holdings:
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
-    def _holders(self, surplus: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
+    def _required_holders(self, surplus: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
         """Return the nodes that must confirm each file, omitting files with too few nodes."""
         found: dict[SurplusFile, tuple[int, ...]] = {}
         for one in surplus:
