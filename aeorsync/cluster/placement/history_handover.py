@@ -82,7 +82,7 @@ class HistoryHandover:
         return await self._files_missing_on(node, files)
 
     async def _files_missing_on(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
-        kept = await self._holdings.kept_by(node, files)
+        kept = await self._holdings.files_confirmed_by(node, files)
         lacking = [one for one in files if one not in kept]
         if lacking and await self._holdings.request_confirmation(node, HoldingRequest([])) is None:
             raise _unreachable(node)

@@ -168,7 +168,7 @@ class Holdings:
             for node in nodes:
                 asked[node].append(one)
         responses = await asyncio.gather(
-            *(self.kept_by(node, some) for node, some in asked.items())
+            *(self.files_confirmed_by(node, some) for node, some in asked.items())
         )
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
@@ -183,7 +183,7 @@ class Holdings:
                 found[one] = nodes
         return found
 
-    async def kept_by(self, node_id: int, files: Sequence[SurplusFile]) -> set[SurplusFile]:
+    async def files_confirmed_by(self, node_id: int, files: Sequence[SurplusFile]) -> set[SurplusFile]:
         """Return those files that a node keeps; it reads them first."""
         kept: set[SurplusFile] = set()
         sized = ((one, one.content.size) for one in files)

@@ -481,7 +481,7 @@ class RemoteVerification:
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
                 files = [one for one in found if one.mark not in self._verified]
-                kept = await self._holdings.kept_by(node, files)
+                kept = await self._holdings.files_confirmed_by(node, files)
                 self._verified.update(one.mark for one in kept)
                 lacking = next((one for one in files if one not in kept), None)
                 if lacking is not None:
