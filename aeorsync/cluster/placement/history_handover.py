@@ -90,7 +90,7 @@ class HistoryHandover:
 
     async def _request_fetch(self, node: int, files: Sequence[SurplusFile]) -> str | None:
         """Have a node fetch some files; return why it could not."""
-        link = self._holdings.link_to(node)
+        link = self._holdings.connection_to(node)
         if link is None or link.remote is None:
             raise _unreachable(node)
         named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in files]

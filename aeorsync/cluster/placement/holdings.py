@@ -204,7 +204,7 @@ class Holdings:
             self.lost.update(one for one in past if one not in kept)
         return kept
 
-    def link_to(self, node_id: int) -> PeerConnection | None:
+    def connection_to(self, node_id: int) -> PeerConnection | None:
         """Return the link that leads to a node, active or not."""
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 
@@ -212,7 +212,7 @@ class Holdings:
         self, node_id: int, request: HoldingRequest
     ) -> HoldingReply | None:
         """Request confirmations from a node; return None if it does not respond."""
-        link = self.link_to(node_id)
+        link = self.connection_to(node_id)
         if link is None or link.remote is None or not link.is_active:
             return None
         try:

@@ -161,7 +161,7 @@ class Departure:
         Raises ConflictError if this node may not be switched off yet.
         """
         replicas = await self._full_replicas() if self._now.done else []
-        link = self._holdings.link_to(replicas[0]) if replicas else None
+        link = self._holdings.connection_to(replicas[0]) if replicas else None
         if link is None:
             raise ConflictError(
                 "a node cannot remove itself: send the request to another node, or let this "
