@@ -169,7 +169,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
         )
     holdings = call.node.member.holdings
     whole = await blocking.run(holdings.complete_trees, request.trees)
-    reply = await holdings.confirm(request.files)
+    reply = await holdings.confirm_stored_files(request.files)
     return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
 

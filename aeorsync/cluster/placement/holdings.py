@@ -233,7 +233,7 @@ class Holdings:
             known.add(self.repository.head.root.hex())
         return [at for at, root in enumerate(trees) if root in known]
 
-    async def confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
+    async def confirm_stored_files(self, files: Sequence[HeldFile]) -> HoldingReply:
         """Return which of those files this node keeps, and promise to keep them."""
         return await blocking.run(self._confirm, files)
 

@@ -450,7 +450,7 @@ class RemoteVerification:
 
     A node's index may list a file that has not been read for years and is no longer readable.
     While two nodes have everything, each can repair the other. A node that leaves a single node
-    behind therefore has that node read every byte first (`Holdings.confirm`), which takes as long
+    behind therefore has that node read every byte first (`Holdings.confirm_stored_files`), which takes as long
     as reading its disk.
 
     The same applies while any folder limits its copies. Another folder may have had its limit

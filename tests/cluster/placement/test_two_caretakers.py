@@ -74,7 +74,7 @@ class Process:
     def confirms(self) -> bool:
         """Return whether the process confirms to a peer that this node holds the film."""
         film = HeldFile(FILM, content_hash(b"film").hex())
-        return asyncio.run(self.holdings.confirm([film])).held == [0]
+        return asyncio.run(self.holdings.confirm_stored_files([film])).held == [0]
 
 
 @pytest.fixture

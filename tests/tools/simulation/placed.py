@@ -180,7 +180,7 @@ class PlacedWire(Wire):
                 fetched = await fetch_past(self._to.repository, self._to.source, request.files)
                 return msgspec.json.encode(fetched)
             whole = self._to.holdings.complete_trees(request.trees)
-            reply = await self._to.holdings.confirm(request.files)
+            reply = await self._to.holdings.confirm_stored_files(request.files)
             return msgspec.json.encode(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
         self._run.moment()
