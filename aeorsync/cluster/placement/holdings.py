@@ -235,9 +235,9 @@ class Holdings:
 
     async def confirm_stored_files(self, files: Sequence[HeldFile]) -> HoldingReply:
         """Return which of those files this node keeps, and promise to keep them."""
-        return await blocking.run(self._confirm, files)
+        return await blocking.run(self._verify_and_promise_files, files)
 
-    def _confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
+    def _verify_and_promise_files(self, files: Sequence[HeldFile]) -> HoldingReply:
         wanted = [(to_key(parse(one.path)), parse_hash(one.content_hash)) for one in files]
         with self._lock:
             ours = [
