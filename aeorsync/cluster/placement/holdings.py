@@ -91,7 +91,7 @@ class Holdings:
         self.has_surplus = False  # whether this node may have surplus files
         # Deleted files and old versions that a node should store but could not obtain, according
         # to the latest responses.
-        self.lost: set[SurplusFile] = set()
+        self.unobtainable_versions: set[SurplusFile] = set()
         repository.add_commit_listener(self._on_commit)
 
     def _on_commit(self, committed: Committed) -> None:
@@ -162,7 +162,7 @@ class Holdings:
     async def files_confirmed_by_holders(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
         holders = await blocking.run(self._required_holders, surplus)
-        self.lost = {one for one in surplus if one.is_past and one not in holders}
+        self.unobtainable_versions = {one for one in surplus if one.is_past and one not in holders}
         asked: defaultdict[int, list[SurplusFile]] = defaultdict(list)
         for one, nodes in holders.items():
             for node in nodes:
@@ -201,7 +201,7 @@ class Holdings:
             # A node that does not fetch old versions reports none as lost.
             lost = range(len(batch)) if reply.lost is None else [*reply.lost, *reply.held]
             past = (batch[at] for at in lost if 0 <= at < len(batch) and batch[at].is_past)
-            self.lost.update(one for one in past if one not in kept)
+            self.unobtainable_versions.update(one for one in past if one not in kept)
         return kept
 
     def connection_to(self, node_id: int) -> PeerConnection | None:

@@ -416,7 +416,7 @@ class Handover:
         for one in some:
             del self._left[one]
         # Do not wait for old versions that their holders cannot obtain.
-        lost = self._holdings.lost
+        lost = self._holdings.unobtainable_versions
         later = [one for one in some if one not in confirmed and one not in lost]
         done = set(some).difference(later)
         self._left.update(dict.fromkeys(later))
