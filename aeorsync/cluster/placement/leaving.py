@@ -113,7 +113,7 @@ class Departure:
         self._proof = RemoteVerification(context.repository, holdings)
         self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
-        self._now = LeavingState(leaving=self._placement.roles.own.leaving)
+        self._state = LeavingState(leaving=self._placement.roles.own.leaving)
         self._moved = asyncio.Event()
         self._moved.set()
 
@@ -121,14 +121,14 @@ class Departure:
     def state(self) -> LeavingState:
         """The progress of the departure."""
         files = self._files
-        if not self._now.leaving or self._now.done:
-            return self._now
+        if not self._state.leaving or self._state.done:
+            return self._state
         return msgspec.structs.replace(
-            self._now,
+            self._state,
             files=files.files,
             bytes=files.size,
             deleted=files.deleted,
-            problem=self._now.problem or files.problem,
+            problem=self._state.problem or files.problem,
         )
 
     async def begin(self, by: Intent = NODE_INTENT) -> None:
@@ -138,8 +138,8 @@ class Departure:
         Raises ConflictError, and changes nothing, if too few other nodes remain.
         """
         if await blocking.run(self._is_leaving):
-            if self._now.deleted and not self._now.removed:
-                self._now, self._must_retry = LeavingState(leaving=True), True
+            if self._state.deleted and not self._state.removed:
+                self._state, self._must_retry = LeavingState(leaving=True), True
                 self._moved.set()
             return
         if not await self._others():
@@ -160,7 +160,7 @@ class Departure:
 
         Raises ConflictError if this node may not be switched off yet.
         """
-        replicas = await self._full_replicas() if self._now.done else []
+        replicas = await self._full_replicas() if self._state.done else []
         link = self._holdings.connection_to(replicas[0]) if replicas else None
         if link is None:
             raise ConflictError(
@@ -172,14 +172,14 @@ class Departure:
             response = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
         finally:
             await remote.close()
-        self._now = msgspec.structs.replace(self._now, removed=True)
+        self._state = msgspec.structs.replace(self._state, removed=True)
         return response
 
     async def _set_leaving(self, by: Intent, *, leaving: bool | None) -> None:
         await blocking.await_result(
             self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
         )
-        self._now, self._must_retry = LeavingState(leaving=bool(leaving)), True
+        self._state, self._must_retry = LeavingState(leaving=bool(leaving)), True
         self._moved.set()
 
     def _is_leaving(self) -> bool:
@@ -202,12 +202,12 @@ class Departure:
         confirmed: str | None = None
         while True:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._moved.wait(), POLL_S if self._now.leaving else None)
+                await asyncio.wait_for(self._moved.wait(), POLL_S if self._state.leaving else None)
             self._moved.clear()
             if not await blocking.run(self._is_leaving):
-                self._now, confirmed = NOT_LEAVING, None
+                self._state, confirmed = NOT_LEAVING, None
                 self._files.forget("")
-            elif not self._now.removed:
+            elif not self._state.removed:
                 confirmed = await self._check_progress(confirmed)
 
     async def _check_progress(self, confirmed: str | None) -> str | None:
@@ -220,7 +220,7 @@ class Departure:
         digest = await blocking.run(lambda: self._placement.digest)
         try:
             if digest != confirmed:
-                self._now = LeavingState(leaving=True)
+                self._state = LeavingState(leaving=True)
                 self._history.reset()
                 if not await self._files.complete(digest):
                     return None
@@ -236,7 +236,7 @@ class Departure:
             self._update_state(None, error.message)
             return confirmed
         replica = replicas[0] if replicas and is_verified else None
-        if replica is not None and not self._now.done:
+        if replica is not None and not self._state.done:
             _log.info("this node may be switched off", kept_by=replica)
         problem = "no other reachable node has everything yet"
         if not is_verified:
@@ -264,12 +264,12 @@ class Departure:
             await self._history.run(replicas)
 
     def _update_state(self, replica: int | None, problem: str) -> None:
-        if self._now.removed or self._must_retry:
+        if self._state.removed or self._must_retry:
             return
         if replica is None:
-            self._now = LeavingState(leaving=True, problem=problem)
+            self._state = LeavingState(leaving=True, problem=problem)
             return
-        self._now = LeavingState(
+        self._state = LeavingState(
             leaving=True,
             done=True,
             deleted=self._files.deleted + self._history.remaining_count,
