@@ -110,7 +110,7 @@ class Departure:
         self._trees = trees
         self._checked_roots: Collection[bytes] = ()
         self._files = Handover(context.repository, holdings)
-        self._proof = RemoteVerification(context.repository, holdings)
+        self._verification = RemoteVerification(context.repository, holdings)
         self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
         self._state = LeavingState(leaving=self._placement.roles.own.leaving)
@@ -229,7 +229,7 @@ class Departure:
             is_verified = True
             if replicas and (len(replicas) == 1 or digest):
                 snapshot_roots = await blocking.run(self._snapshot_roots)
-                is_verified = await self._proof.verify(replicas[0], snapshot_roots)
+                is_verified = await self._verification.verify(replicas[0], snapshot_roots)
             if replicas and is_verified:
                 await self._hand_over_history(replicas)
         except AeorError as error:
@@ -240,7 +240,7 @@ class Departure:
             _log.info("this node may be switched off", kept_by=replica)
         problem = "no other reachable node has everything yet"
         if not is_verified:
-            problem = self._proof.problem or problem
+            problem = self._verification.problem or problem
         if not self._is_writer:
             problem += (
                 "; the changes that exist only on this node are listed by aeorsync policies "
