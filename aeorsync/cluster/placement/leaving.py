@@ -114,8 +114,8 @@ class Departure:
         self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
         self._state = LeavingState(leaving=self._placement.roles.own.leaving)
-        self._moved = asyncio.Event()
-        self._moved.set()
+        self._state_changed = asyncio.Event()
+        self._state_changed.set()
 
     @property
     def state(self) -> LeavingState:
@@ -140,7 +140,7 @@ class Departure:
         if await blocking.run(self._is_leaving):
             if self._state.deleted and not self._state.removed:
                 self._state, self._must_retry = LeavingState(leaving=True), True
-                self._moved.set()
+                self._state_changed.set()
             return
         if not await self._others():
             raise ConflictError(
@@ -180,7 +180,7 @@ class Departure:
             self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
         )
         self._state, self._must_retry = LeavingState(leaving=bool(leaving)), True
-        self._moved.set()
+        self._state_changed.set()
 
     def _is_leaving(self) -> bool:
         return self._placement.is_leaving
@@ -202,8 +202,8 @@ class Departure:
         confirmed: str | None = None
         while True:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._moved.wait(), POLL_S if self._state.leaving else None)
-            self._moved.clear()
+                await asyncio.wait_for(self._state_changed.wait(), POLL_S if self._state.leaving else None)
+            self._state_changed.clear()
             if not await blocking.run(self._is_leaving):
                 self._state, confirmed = NOT_LEAVING, None
                 self._files.forget("")
