@@ -51,7 +51,7 @@ async def leave(call: Call) -> Json[LeavingState]:
 async def stay(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
     permissions.reject_peer(call, "cannot make a node stay")
-    await call.node.member.departure.stay(call.intent)
+    await call.node.member.departure.cancel(call.intent)
     return json_response(call.node.member.departure.state)
 
 

@@ -150,7 +150,7 @@ class Departure:
         await blocking.run(self._require_enough)
         await self._set_leaving(by, leaving=True)
 
-    async def stay(self, by: Intent = NODE_INTENT) -> None:
+    async def cancel(self, by: Intent = NODE_INTENT) -> None:
         """Cancel the departure; durable on return."""
         if await blocking.run(self._is_leaving):
             await self._set_leaving(by, leaving=None)

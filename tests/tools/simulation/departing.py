@@ -80,7 +80,7 @@ async def end_leaving(run: "Placed") -> None:
             try:
                 node.leaving._require_enough()
             except AeorError:
-                await node.leaving.stay()
+                await node.leaving.cancel()
                 await run.quiet()
             else:
                 require(len(run.up()) < 2, f"node {node.id} may never leave: {node.leaving.state}")
@@ -96,7 +96,7 @@ async def _leave(run: "Placed", at: int) -> None:
 @step("stay", DEPARTING)
 async def _stay(run: "Placed", at: int) -> None:
     """It stays after all."""
-    await run.placed(at).leaving.stay()
+    await run.placed(at).leaving.cancel()
 
 
 @step("depart", DEPARTING)
