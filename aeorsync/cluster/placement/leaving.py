@@ -147,7 +147,7 @@ class Departure:
                 "no other node that replicates all files can be reached, so this node cannot "
                 "leave; nothing was changed"
             )
-        await blocking.run(self._require_enough)
+        await blocking.run(self._require_enough_remaining_nodes)
         await self._set_leaving(by, leaving=True)
 
     async def cancel(self, by: Intent = NODE_INTENT) -> None:
@@ -185,7 +185,7 @@ class Departure:
     def _is_leaving(self) -> bool:
         return self._placement.is_leaving
 
-    def _require_enough(self) -> None:
+    def _require_enough_remaining_nodes(self) -> None:
         """Check that the others can keep as many copies as the folders ask for. Blocking."""
         for folder, rule in self._placement.rules().items():
             holders = self._placement.placement_map(rule, frozenset((self._node_id,))).partitions

@@ -78,7 +78,7 @@ async def end_leaving(run: "Placed") -> None:
             await run.quiet()
         else:
             try:
-                node.leaving._require_enough()
+                node.leaving._require_enough_remaining_nodes()
             except AeorError:
                 await node.leaving.cancel()
                 await run.quiet()
