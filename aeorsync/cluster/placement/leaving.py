@@ -142,7 +142,7 @@ class Departure:
                 self._state, self._must_retry = LeavingState(leaving=True), True
                 self._state_changed.set()
             return
-        if not await self._others():
+        if not await self._reachable_remaining_nodes():
             raise ConflictError(
                 "no other node that replicates all files can be reached, so this node cannot "
                 "leave; nothing was changed"
@@ -259,7 +259,7 @@ class Departure:
     async def _hand_over_history(self, replicas: list[int]) -> None:
         """Hand over deleted files and old versions, unless nodes that stay have got them."""
         receivers = self._history.receivers
-        if not receivers or not receivers <= await self._others():
+        if not receivers or not receivers <= await self._reachable_remaining_nodes():
             self._update_state(None, "handing over deleted files and old versions")
             await self._history.run(replicas)
 
@@ -282,7 +282,7 @@ class Departure:
         """Whether the other nodes accept all changes from this node."""
         return self._rights.writable_paths(self._node_id) == EVERYTHING
 
-    async def _others(self) -> Nodes:
+    async def _reachable_remaining_nodes(self) -> Nodes:
         """Return the reachable nodes that replicate everything and are not leaving."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
@@ -292,7 +292,7 @@ class Departure:
 
     async def _full_replicas(self) -> list[int]:
         """Return up to two other nodes that have all fully replicated data."""
-        head, others = self._repository.head, await self._others()
+        head, others = self._repository.head, await self._reachable_remaining_nodes()
         snapshot_roots = await blocking.run(self._snapshot_roots)
         taken = Nodes()
         if self._is_writer:
@@ -308,7 +308,7 @@ class Departure:
             # Two leaving nodes could rely on each other. But the changes that the peer pulled
             # include this node's leaving flag, so whichever node checks last sees the other's
             # flag.
-            if has_all and node in await self._others():
+            if has_all and node in await self._reachable_remaining_nodes():
                 found.append(node)
                 if len(found) > 1:
                     break

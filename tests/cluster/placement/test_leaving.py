@@ -103,7 +103,7 @@ async def test_node_that_also_starts_leaving_does_not_count_as_a_replica(
     )
     ours.placement.roles = Roles(ours)
     node = Departure(site, None, None, None)
-    node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
+    node._reachable_remaining_nodes = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
     node._acknowledged_by, node._node_has_trees = (
         AsyncMock(return_value=frozenset([2])),
         AsyncMock(return_value=True),
