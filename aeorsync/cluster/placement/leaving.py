@@ -206,7 +206,7 @@ class Departure:
             self._state_changed.clear()
             if not await blocking.run(self._is_leaving):
                 self._state, confirmed = NOT_LEAVING, None
-                self._files.forget("")
+                self._files.reset("")
             elif not self._state.removed:
                 confirmed = await self._check_progress(confirmed)
 
@@ -356,7 +356,7 @@ class Handover:
         # Why the next file is unconfirmed; None if it only needs more time.
         self.problem: str | None = None
 
-    def forget(self, digest: str) -> None:
+    def reset(self, digest: str) -> None:
         """Begin again, for another placement."""
         self._confirmed.clear()
         self._digest = digest
@@ -369,7 +369,7 @@ class Handover:
         Returns whether no waiting was needed. If it was, the caller must call this again.
         """
         if digest != self._digest:
-            self.forget(digest)
+            self.reset(digest)
         self._left.clear()
         self.files = self.size = self.deleted = 0
         if not digest:
