@@ -222,7 +222,7 @@ class Departure:
             if digest != confirmed:
                 self._state = LeavingState(leaving=True)
                 self._history.reset()
-                if not await self._files.complete(digest):
+                if not await self._files.wait_until_confirmed(digest):
                     return None
             await self._check_new_trees()
             replicas = await self._full_replicas()
@@ -363,7 +363,7 @@ class Handover:
         self.deleted = 0
         self.problem = None
 
-    async def complete(self, digest: str) -> bool:
+    async def wait_until_confirmed(self, digest: str) -> bool:
         """Compare all files, and wait until their new holders have confirmed them.
 
         Returns whether no waiting was needed. If it was, the caller must call this again.

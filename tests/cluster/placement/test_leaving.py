@@ -54,7 +54,7 @@ def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
 async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int]:
     """Complete a handover and return it with the number of scans it took."""
     handover, looks = Handover(ours, holders), 1
-    while not await handover.complete("one"):
+    while not await handover.wait_until_confirmed("one"):
         looks += 1
     return handover, looks
 
@@ -66,10 +66,10 @@ async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_agai
     assert (looks, holders.has) == (2, {"/away/1", "/away/2"})
     assert (handover.files, handover.size) == (0, 0)
     holders.asked.clear()
-    assert await handover.complete("one")
+    assert await handover.wait_until_confirmed("one")
     assert holders.asked == [], "what is confirmed is not read again"
     ours.placement = handover._placement = Keeps(digest="two", is_leaving=True)
-    await handover.complete("two")
+    await handover.wait_until_confirmed("two")
     assert len(holders.asked) == 2, "unless the placement has changed"
 
 
