@@ -393,12 +393,12 @@ class Handover:
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
         while (
-            len(self._left) > max_left and now() < until and await blocking.run(self._is_current)
+            len(self._left) > max_left and now() < until and await blocking.run(self._is_placement_unchanged)
         ):
             is_whole = await self._confirm_batch() and is_whole
         return is_whole and len(self._left) <= max_left
 
-    def _is_current(self) -> bool:
+    def _is_placement_unchanged(self) -> bool:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
     def _add(self, spare: Collection[SurplusFile]) -> None:
