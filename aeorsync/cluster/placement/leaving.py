@@ -377,7 +377,7 @@ class Handover:
         steps, is_whole = survey(self._repository), True
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
-                self._add(found.spare)
+                self._queue_files(found.spare)
                 is_whole = await self._request_confirmations(MAX_LEFT) and is_whole
                 if len(self._left) > MAX_LEFT:
                     return False
@@ -401,7 +401,7 @@ class Handover:
     def _is_placement_unchanged(self) -> bool:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
-    def _add(self, spare: Collection[SurplusFile]) -> None:
+    def _queue_files(self, spare: Collection[SurplusFile]) -> None:
         fresh = [one for one in spare if one not in self._left and one.mark not in self._confirmed]
         self._left.update(dict.fromkeys(fresh))
         self._count(fresh, 1)
