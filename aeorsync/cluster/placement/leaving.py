@@ -404,7 +404,7 @@ class Handover:
     def _queue_files(self, spare: Collection[SurplusFile]) -> None:
         fresh = [one for one in spare if one not in self._left and one.mark not in self._confirmed]
         self._left.update(dict.fromkeys(fresh))
-        self._count(fresh, 1)
+        self._adjust_totals(fresh, 1)
 
     async def _confirm_batch(self) -> bool:
         """Request confirmations for one batch; return whether all files are confirmed.
@@ -423,14 +423,14 @@ class Handover:
         if len(self._confirmed) > _MAX_CONFIRMED:
             self._confirmed.clear()  # they may be requested again
         self._confirmed.update(one.mark for one in confirmed)
-        self._count(done, -1)
+        self._adjust_totals(done, -1)
         self.deleted += len(done - confirmed)
         self.problem = None if done else await blocking.run(self._unconfirmed_reason, later[0])
         if not done:
             await asyncio.sleep(RETRY_S)
         return not later
 
-    def _count(self, files: Collection[SurplusFile], sign: int) -> None:
+    def _adjust_totals(self, files: Collection[SurplusFile], sign: int) -> None:
         self.files += sign * len(files)
         self.size += sign * sum(one.content.size for one in files)
 
