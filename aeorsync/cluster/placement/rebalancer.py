@@ -99,7 +99,7 @@ class Rebalancer:
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
-        self._past = HistoryFetcher(holdings.repository, source)
+        self._history_fetcher = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
         self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
         self._last: tuple[int, list[Content]] = (0, [])
@@ -144,7 +144,7 @@ class Rebalancer:
             await blocking.run(self._placement.record_complete, digest, before)
             if not is_whole:
                 self.on_change(digest, self._moves)
-        await self._past.fetch_missing(digest)
+        await self._history_fetcher.fetch_missing(digest)
         return True
 
     def _is_unchanged(self) -> bool:
