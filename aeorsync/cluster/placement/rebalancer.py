@@ -102,7 +102,7 @@ class Rebalancer:
         self._history_fetcher = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
         self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
-        self._last: tuple[int, list[Content]] = (0, [])
+        self._last_scan: tuple[int, list[Content]] = (0, [])
         self._moves = NO_MOVES
         # Called when the placement changes, and when all assigned content has arrived.
         self.on_change: Callable[[str, Moves], object] = lambda *_: None
@@ -150,11 +150,11 @@ class Rebalancer:
     def _is_unchanged(self) -> bool:
         """Whether no peer has been reachable and nothing has changed since the last scan."""
         is_alone = self._moves.problem == _NO_SOURCE and not self._has_peers
-        return is_alone and self._last[0] == self._repository.head.seq
+        return is_alone and self._last_scan[0] == self._repository.head.seq
 
     def _lacks_still(self) -> bool:
         """Whether the first files that were missing still are; clients may send them. Blocking."""
-        return not any(is_stored_locally(self._repository, content) for content in self._last[1])
+        return not any(is_stored_locally(self._repository, content) for content in self._last_scan[1])
 
     def _read_placement_state(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""
@@ -182,7 +182,7 @@ class Rebalancer:
             await blocking.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
         found = await blocking.run(self._scan)
-        self._last = seq, list(islice(found.lacking, _PATHS))
+        self._last_scan = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.spare)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
