@@ -129,7 +129,7 @@ class Rebalancer:
     async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._update_failed_nodes()
-        if self._is_unchanged() and await blocking.run(self._lacks_still):
+        if self._is_unchanged() and await blocking.run(self._are_files_still_missing):
             return False  # another comparison would have the same result
         failed = self._placement.failed
         (digest, before), owes = await blocking.run(self._read_placement_state)
@@ -152,7 +152,7 @@ class Rebalancer:
         is_alone = self._moves.problem == _NO_SOURCE and not self._has_peers
         return is_alone and self._last_scan[0] == self._repository.head.seq
 
-    def _lacks_still(self) -> bool:
+    def _are_files_still_missing(self) -> bool:
         """Whether the first files that were missing still are; clients may send them. Blocking."""
         return not any(is_stored_locally(self._repository, content) for content in self._last_scan[1])
 
