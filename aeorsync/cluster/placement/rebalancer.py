@@ -129,7 +129,7 @@ class Rebalancer:
     async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._update_failed_nodes()
-        if self._is_unchanged() and await blocking.run(self._are_files_still_missing):
+        if self._is_isolated_and_unchanged() and await blocking.run(self._are_files_still_missing):
             return False  # another comparison would have the same result
         failed = self._placement.failed
         (digest, before), owes = await blocking.run(self._read_placement_state)
@@ -147,7 +147,7 @@ class Rebalancer:
         await self._history_fetcher.fetch_missing(digest)
         return True
 
-    def _is_unchanged(self) -> bool:
+    def _is_isolated_and_unchanged(self) -> bool:
         """Whether no peer has been reachable and nothing has changed since the last scan."""
         is_alone = self._moves.problem == _NO_SOURCE and not self._has_peers
         return is_alone and self._last_scan[0] == self._repository.head.seq
