@@ -264,7 +264,7 @@ class HistoryFetcher:
         self._repository, self._placement = repository, repository.placement
         self._source = source
         self._digest = self._tried = ""
-        self._graves: bytes | None = None
+        self._scanned_tombstone_root: bytes | None = None
         self._again_at = 0.0
 
     async def fetch_missing(self, digest: str) -> None:
@@ -276,7 +276,7 @@ class HistoryFetcher:
         if not digest or (digest == self._digest and now() < self._again_at):
             return
         graves = self._repository.head.graves
-        if (digest, graves) == (self._digest, self._graves):
+        if (digest, graves) == (self._digest, self._scanned_tombstone_root):
             return
         lacking = await blocking.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
@@ -298,7 +298,7 @@ class HistoryFetcher:
             return
         if digest != self._digest:
             await blocking.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
-        self._digest, self._graves = digest, None if left else graves
+        self._digest, self._scanned_tombstone_root = digest, None if left else graves
         self._again_at = now() + PAST_PAUSE_S
 
     def _find_missing_contents(self) -> list[Content]:
