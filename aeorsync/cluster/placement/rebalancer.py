@@ -281,7 +281,7 @@ class HistoryFetcher:
         lacking = await blocking.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
         for group in group_by_size(lacking):
-            if await blocking.run(self._is_overtaken, digest):
+            if await blocking.run(self._may_lack_current_files, digest):
                 return
             missing, problem = await self._source.fetch_files(group, is_own=True)
             left -= len(group) - len(missing)
@@ -312,6 +312,6 @@ class HistoryFetcher:
                     break
         return [*found]
 
-    def _is_overtaken(self, digest: str) -> bool:
+    def _may_lack_current_files(self, digest: str) -> bool:
         """Return whether a current file may be missing. Blocking."""
         return self._placement.has_missing_content or self._placement.digest != digest
