@@ -66,7 +66,7 @@ class HistoryHandover:
             while (files := await blocking.run(next, steps, None)) is not None:
                 for node in nodes:
                     files = await self._hand_over(node, files)
-                left.update(one.mark for one in files)
+                left.update(one.fingerprint for one in files)
         finally:
             await blocking.run(steps.close)
         self.receivers, self.remaining_count = frozenset(nodes), len(left)

@@ -114,7 +114,7 @@ class Holdings:
         if not released:
             return released
         confirmed = await self.files_confirmed_by_holders(surplus)
-        released.restrict_to(one.mark for one in confirmed)
+        released.restrict_to(one.fingerprint for one in confirmed)
         self.has_surplus |= len(confirmed) < len(surplus)
         _log.info(
             "confirmations requested for surplus files", spare=len(surplus), confirmed=len(released)
@@ -140,7 +140,7 @@ class Holdings:
         with self._lock:
             since = self._wall.monotonic() - PROMISE_S
             self._promised = {part: at for part, at in self._promised.items() if at > since}
-            marks = (one.mark for one, part in parts.items() if part not in self._promised)
+            marks = (one.fingerprint for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
             EVICTION_PERMIT.write(self.repository, permit)  # which ends any other release
             self._released = DroppableFiles(marks, digest, self._make_expiry_check(), permit)

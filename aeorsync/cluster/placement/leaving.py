@@ -402,7 +402,7 @@ class Handover:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
     def _queue_files(self, spare: Collection[SurplusFile]) -> None:
-        fresh = [one for one in spare if one not in self._left and one.mark not in self._confirmed]
+        fresh = [one for one in spare if one not in self._left and one.fingerprint not in self._confirmed]
         self._left.update(dict.fromkeys(fresh))
         self._adjust_totals(fresh, 1)
 
@@ -422,7 +422,7 @@ class Handover:
         self._left.update(dict.fromkeys(later))
         if len(self._confirmed) > _MAX_CONFIRMED:
             self._confirmed.clear()  # they may be requested again
-        self._confirmed.update(one.mark for one in confirmed)
+        self._confirmed.update(one.fingerprint for one in confirmed)
         self._adjust_totals(done, -1)
         self.deleted += len(done - confirmed)
         self.problem = None if done else await blocking.run(self._unconfirmed_reason, later[0])
@@ -480,9 +480,9 @@ class RemoteVerification:
         steps = all_files(self._repository, map(bytes.fromhex, snapshot_roots))
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
-                files = [one for one in found if one.mark not in self._verified]
+                files = [one for one in found if one.fingerprint not in self._verified]
                 kept = await self._holdings.files_confirmed_by(node, files)
-                self._verified.update(one.mark for one in kept)
+                self._verified.update(one.fingerprint for one in kept)
                 lacking = next((one for one in files if one not in kept), None)
                 if lacking is not None:
                     self.problem = f"node {node} cannot read {from_key(lacking.key)} yet"

@@ -31,7 +31,7 @@ class SurplusFile(NamedTuple):
     is_past: bool = False  # whether it belongs to a deleted file or an old version
 
     @property
-    def mark(self) -> bytes:
+    def fingerprint(self) -> bytes:
         """The fingerprint of this content and path in a release."""
         return file_digest(self.key, self.content.hash)
 
