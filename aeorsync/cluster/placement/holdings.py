@@ -129,7 +129,7 @@ class Holdings:
         surplus: list[SurplusFile] = []
         with closing(survey(self.repository)) as steps:
             for found in steps:
-                surplus += found.spare
+                surplus += found.surplus
                 if len(surplus) >= MAX_DROPPED_FILES:
                     break
         return surplus[:MAX_DROPPED_FILES]

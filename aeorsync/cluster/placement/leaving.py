@@ -377,7 +377,7 @@ class Handover:
         steps, is_whole = survey(self._repository), True
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
-                self._queue_files(found.spare)
+                self._queue_files(found.surplus)
                 is_whole = await self._request_confirmations(MAX_LEFT) and is_whole
                 if len(self._left) > MAX_LEFT:
                     return False

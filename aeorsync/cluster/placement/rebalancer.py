@@ -184,7 +184,7 @@ class Rebalancer:
         found = await blocking.run(self._scan)
         self._last_scan = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
-        self._holdings.has_surplus |= bool(found.spare)
+        self._holdings.has_surplus |= bool(found.surplus)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
         self._moves = msgspec.structs.replace(
             self._moves,
@@ -192,8 +192,8 @@ class Rebalancer:
             lacking=len(found.lacking),
             lacking_bytes=size,
             paths=[*map(from_key, islice(keys, _PATHS))],
-            spare=len(found.spare),
-            spare_bytes=sum(one.content.size for one in found.spare),
+            spare=len(found.surplus),
+            spare_bytes=sum(one.content.size for one in found.surplus),
             problem=None,
         )
         if not found.lacking:
@@ -220,7 +220,7 @@ class Rebalancer:
         with closing(survey(self._repository, find_missing=True)) as steps:
             for found in steps:
                 whole.lacking.update(found.lacking)
-                whole.spare.extend(found.spare)
+                whole.surplus.extend(found.surplus)
                 if len(whole.lacking) > MAX_LACKING:
                     break
         return whole

@@ -41,7 +41,7 @@ class SurveyResult(NamedTuple):
 
     # Files that belong on this node and are missing or incomplete, each with a tree key.
     lacking: dict[Content, bytes]
-    spare: list[SurplusFile]  # files that are here and belong on other nodes
+    surplus: list[SurplusFile]  # files that are here and belong on other nodes
 
 
 def survey(
