@@ -42,7 +42,7 @@ class ReportedState:
     content: Content = NO_CONTENT  # file content, with all chunks stored and verified
     content_type: str = ""
     target: str = ""
-    had: KnownState | None = None  # the peer's previous state, if any
+    previous: KnownState | None = None  # the peer's previous state, if any
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +66,9 @@ def adopt(draft: Draft, reported: ReportedState) -> AdoptionResult:
         return _adopt_deletion(draft, reported, entry)
     context = None if entry is None else _known_context(reported, entry)
     if context is not None:
-        seen = union(context, () if reported.had is None else reported.had.context)
+        seen = union(context, () if reported.previous is None else reported.previous.context)
         return AdoptionResult(KnownState(reported.kind, reported.mark, seen))
-    context = context_of_change(reported.had, entry)
+    context = context_of_change(reported.previous, entry)
     _make_parents(draft, reported.path)
     state = _state(draft, reported, entry, context)
     version = draft.write(reported.path, state, context)
@@ -83,9 +83,9 @@ def adopt(draft: Draft, reported: ReportedState) -> AdoptionResult:
 
 def _adopt_deletion(draft: Draft, reported: ReportedState, entry: Entry | None) -> AdoptionResult:
     live = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
-    if not live or reported.had is None:
+    if not live or reported.previous is None:
         return AdoptionResult(None)
-    context = reported.had.context
+    context = reported.previous.context
     known = [version for version in live if covers(context, version.dot)]
     # If the peer deleted an older version, omit the base hash, so that newer versions survive as a
     # conflict.
@@ -100,7 +100,7 @@ def _known_context(reported: ReportedState, entry: Entry) -> Vector | None:
     equal = [version for version in entry.versions if _is_same(reported, version)]
     if equal:
         return union(*(union(version.vector, (version.dot,)) for version in equal))
-    had: Vector = () if reported.had is None else reported.had.context
+    had: Vector = () if reported.previous is None else reported.previous.context
     # The peer reports the base of a local edit, and has not seen that edit yet.
     is_older = any(
         not version.deleted

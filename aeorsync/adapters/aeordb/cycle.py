@@ -378,7 +378,7 @@ def _classify_change(
         if observed is None or find_state_context(GONE, observed, sent) is not None:
             part.seen[key] = None
         elif not _is_deferred(context, key, sent):
-            part.new_changes.append(ReportedState(path, GONE, had=observed))
+            part.new_changes.append(ReportedState(path, GONE, previous=observed))
         return
     reported, file = _read(path, change, observed)
     size = 0 if file is None else file.size
@@ -404,11 +404,11 @@ def _read(
         kind = (item.content_type or "")[:MAX_CONTENT_TYPE]
         shown = kind if kind.isprintable() else ""
         mark = file_mark(file.ids)
-        return ReportedState(path, mark, Kind.FILE, content_type=shown, had=observed), file
+        return ReportedState(path, mark, Kind.FILE, content_type=shown, previous=observed), file
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
         raise BadRequestError("the target of the symlink is empty, too long or not printable")
-    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, had=observed), None
+    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, previous=observed), None
 
 
 def _last_had(
