@@ -50,7 +50,7 @@ class AdoptionResult:
     """The result of `adopt`."""
 
     # The peer's current state, with the versions it has seen, or None if the path is absent.
-    had: KnownState | None
+    peer_state: KnownState | None
     changed: bool = False  # whether a new version was made
     conflict: bool = False  # whether the new version is in conflict with another
 

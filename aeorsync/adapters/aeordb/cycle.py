@@ -512,7 +512,7 @@ async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
                 raise
             part.problems.append(_problem(reported.path, error))
             continue
-        part.seen[to_key(reported.path)] = adopted.had
+        part.seen[to_key(reported.path)] = adopted.peer_state
         part.changed += adopted.changed
         part.conflicts += adopted.conflict
 
