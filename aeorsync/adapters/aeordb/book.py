@@ -104,7 +104,7 @@ class AeordbPeerBook:
         """
         self._lock = threading.RLock()
         try:
-            self._base = sqlite3.connect(
+            self._database = sqlite3.connect(
                 ":memory:" if path is None else path, isolation_level=None, check_same_thread=False
             )
             self._prepare(path)
@@ -120,7 +120,7 @@ class AeordbPeerBook:
     def close(self) -> None:
         """Close the file."""
         with self._lock:
-            self._base.close()
+            self._database.close()
 
     # Progress
 
@@ -288,13 +288,13 @@ class AeordbPeerBook:
         return (0, 0) if row is None else (row[0], row[1])
 
     def _prepare(self, path: Path | None) -> None:
-        version = self._base.execute("PRAGMA user_version").fetchone()[0]
+        version = self._database.execute("PRAGMA user_version").fetchone()[0]
         if version > SCHEMA_VERSION:
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
-        self._base.execute("PRAGMA journal_mode=WAL")
-        self._base.execute("PRAGMA synchronous=NORMAL")
+        self._database.execute("PRAGMA journal_mode=WAL")
+        self._database.execute("PRAGMA synchronous=NORMAL")
         if version == 0:
-            self._base.executescript(
+            self._database.executescript(
                 f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
 
@@ -304,18 +304,18 @@ class AeordbPeerBook:
 
     def _fetch_all(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
         with self._lock:
-            return self._base.execute(sql, values).fetchall()
+            return self._database.execute(sql, values).fetchall()
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             try:
-                self._base.execute("BEGIN IMMEDIATE")
-                yield self._base
-                self._base.execute("COMMIT")
+                self._database.execute("BEGIN IMMEDIATE")
+                yield self._database
+                self._database.execute("COMMIT")
             except BaseException as error:
-                if self._base.in_transaction:
-                    self._base.execute("ROLLBACK")
+                if self._database.in_transaction:
+                    self._database.execute("ROLLBACK")
                 if isinstance(error, sqlite3.OperationalError):
                     text = f"the disk refused a write: {error}; nothing was changed"
                     raise UnavailableError(text) from error
