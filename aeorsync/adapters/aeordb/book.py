@@ -124,7 +124,7 @@ class AeordbPeerBook:
 
     # Progress
 
-    def followed(self, link: int) -> PullProgress | None:
+    def pull_progress(self, link: int) -> PullProgress | None:
         """Return the pull progress of a peer connection, or None."""
         row = self._one("SELECT mark FROM peers WHERE link = ?", link)
         return None if row is None else msgspec.msgpack.decode(row[0], type=PullProgress)

@@ -570,7 +570,7 @@ def _estimated_chunk_size(file: _File) -> int:
 def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
     book, link, repository = context.book, context.link, context.repository
-    progress = book.followed(link.id)
+    progress = book.pull_progress(link.id)
     if progress is not None and (
         progress.node != context.node
         or not repository.has_issued_seq(progress.epoch, progress.seq)

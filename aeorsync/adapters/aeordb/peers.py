@@ -394,7 +394,7 @@ def _possible_aeordb_peers(
     return [
         record
         for record in records
-        if book.followed(record.id) is not None or links_book.pull_position(record) is None
+        if book.pull_progress(record.id) is not None or links_book.pull_position(record) is None
     ]
 
 
