@@ -129,7 +129,7 @@ class AeordbPeerBook:
         row = self._one("SELECT mark FROM peers WHERE link = ?", link)
         return None if row is None else msgspec.msgpack.decode(row[0], type=PullProgress)
 
-    def follow(self, link: int, followed: PullProgress) -> None:
+    def save_pull_progress(self, link: int, followed: PullProgress) -> None:
         """Record the pull progress of a peer connection."""
         with self._transaction() as database:
             database.execute(

@@ -589,7 +589,7 @@ def _load_progress(context: AeordbContext) -> PullProgress:
 def _save_progress(context: AeordbContext, progress: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(progress, epoch=repository.epoch, seq=repository.head.seq)
-    context.book.follow(context.link.id, place)
+    context.book.save_pull_progress(context.link.id, place)
 
 
 def _record_states(
