@@ -137,7 +137,7 @@ class AeordbPeerBook:
                 (link, msgspec.msgpack.encode(followed)),
             )
 
-    def forget(self, link: int) -> None:
+    def delete_peer(self, link: int) -> None:
         """Delete all records of a peer connection."""
         self._delete(link, "peers", "had", "given", "turns")
 

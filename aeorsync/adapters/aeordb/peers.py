@@ -187,7 +187,7 @@ class AeordbPeers:
 
     async def delete_peer_state(self, link: int) -> None:
         """Delete all stored data of a peer connection."""
-        await blocking.run(self._book.forget, link)
+        await blocking.run(self._book.delete_peer, link)
 
     async def respond_to_pull(
         self,

@@ -124,7 +124,7 @@ DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick",
 def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None:
     world = World()
     with patch.object(
-        AeordbPeerBook, "forget", autospec=True, side_effect=AeordbPeerBook.forget
+        AeordbPeerBook, "delete_peer", autospec=True, side_effect=AeordbPeerBook.delete_peer
     ) as lost:
         for what, path in deeds:
             world.do(what, path)
