@@ -147,7 +147,7 @@ class AeordbPeerBook:
 
     # States that the peer had
 
-    def had(self, link: int, keys: Iterable[bytes]) -> dict[bytes, KnownState]:
+    def observed_states(self, link: int, keys: Iterable[bytes]) -> dict[bytes, KnownState]:
         """Return the states that the peer had, by key, without paths that it did not have."""
         sql = "SELECT kind, mark, context FROM had WHERE link = ? AND key = ?"
         found = {}

@@ -212,7 +212,7 @@ async def _apply_unreported_deletions(
     after, book, link = b"", context.book, context.link.id
     while keys := await blocking.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
-        observed = await blocking.run(book.had, link, keys)
+        observed = await blocking.run(book.observed_states, link, keys)
         gone = [key for key in keys if key not in observed and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
         report = await _apply_batch(context, changes_made, wanted, progress, report)
@@ -313,7 +313,7 @@ def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     paths = _added_paths(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
-        if context.book.had(context.link.id, keys) or context.book.given(context.link.id, keys):
+        if context.book.observed_states(context.link.id, keys) or context.book.given(context.link.id, keys):
             return True
     return False
 
@@ -339,7 +339,7 @@ def make_batch(
             continue
         if wanted.passes(path):
             keyed[to_key(path)] = (change, path)
-    observed = context.book.had(context.link.id, keyed)
+    observed = context.book.observed_states(context.link.id, keyed)
     sent = context.book.given(context.link.id, keyed)
     with context.repository.view() as view:
         for key, (change, path) in keyed.items():

@@ -277,7 +277,7 @@ class _PageFiller:
         key, entry = step.key, step.entry
         if key is None or key in self._sent or is_private(from_key(key)):
             return
-        observed = self._book.had(self._link, [key]).get(key)
+        observed = self._book.observed_states(self._link, [key]).get(key)
         state = self._state(key, entry, observed)
         if state is None or state.mark == (GONE if observed is None else observed.mark):
             self._in_sync.append(key)
