@@ -157,7 +157,7 @@ class AeordbPeerBook:
                 found[key] = _to_known_state(row)
         return found
 
-    def any_had(self, link: int) -> bytes | None:
+    def any_observed_key(self, link: int) -> bytes | None:
         """Return the key of any path that the peer had; None when it had none."""
         row = self._one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
         return None if row is None else bytes(row[0])

@@ -294,7 +294,7 @@ async def _is_listing(
     if await blocking.run(_lists_known_path, context, response):
         return True
     is_odd = context.is_first or all(map(is_private, _added_paths(response)))
-    sample = await blocking.run(context.book.any_had, context.link.id) if is_odd else None
+    sample = await blocking.run(context.book.any_observed_key, context.link.id) if is_odd else None
     if sample is None:
         return False
     path = from_key(sample)
