@@ -162,7 +162,7 @@ class AeordbPeerBook:
         row = self._one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
         return None if row is None else bytes(row[0])
 
-    def unlisted(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
+    def keys_missing_from_listing(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys past ``after`` that are missing from a full listing."""
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._fetch_all(sql, link, after, listing, limit)]

@@ -187,7 +187,7 @@ async def _apply_unlisted_deletions(
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = progress.listing
-    while keys := await blocking.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(context.book.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
         report = await _apply_batch(context, gone, wanted, progress, report)
