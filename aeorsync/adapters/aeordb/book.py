@@ -167,7 +167,7 @@ class AeordbPeerBook:
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._fetch_all(sql, link, after, listing, limit)]
 
-    def see(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
+    def record_observed_states(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
         """Record the peer's current states, and delete the sent states that they supersede.
 
         ``seen`` has None for absent paths. ``listing`` is the number of the full listing that

@@ -598,7 +598,7 @@ def _record_states(
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
     _save_progress(context, progress)
-    context.book.see(context.link.id, seen, progress.listing)
+    context.book.record_observed_states(context.link.id, seen, progress.listing)
 
 
 def _record_listed_paths(
