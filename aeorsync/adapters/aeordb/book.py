@@ -189,7 +189,7 @@ class AeordbPeerBook:
                     (link, key, mark),
                 )
 
-    def list_again(self, link: int, keys: Iterable[bytes], listing: int) -> None:
+    def record_listed_keys(self, link: int, keys: Iterable[bytes], listing: int) -> None:
         """Record that a full listing had these paths, with unchanged states."""
         with self._transaction() as database:
             database.executemany(

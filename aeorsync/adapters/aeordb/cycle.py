@@ -605,7 +605,7 @@ def _record_listed_paths(
     context: AeordbContext, group: Sequence[AeordbChange], listing: int
 ) -> None:
     keys = [_raw_key(change.path) for change in group]
-    context.book.list_again(context.link.id, keys, listing)
+    context.book.record_listed_keys(context.link.id, keys, listing)
 
 
 def _size(change: AeordbChange) -> int:
