@@ -199,7 +199,7 @@ class AeordbPeerBook:
 
     # States sent to the peer
 
-    def given(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[SentState]]:
+    def sent_states(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[SentState]]:
         """Return the sent states that the peer has not reported back yet, oldest first."""
         sql = (
             "SELECT kind, mark, context, turn, at, doubt FROM given"

@@ -313,7 +313,7 @@ def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     paths = _added_paths(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
-        if context.book.observed_states(context.link.id, keys) or context.book.given(context.link.id, keys):
+        if context.book.observed_states(context.link.id, keys) or context.book.sent_states(context.link.id, keys):
             return True
     return False
 
@@ -340,7 +340,7 @@ def make_batch(
         if wanted.passes(path):
             keyed[to_key(path)] = (change, path)
     observed = context.book.observed_states(context.link.id, keyed)
-    sent = context.book.given(context.link.id, keyed)
+    sent = context.book.sent_states(context.link.id, keyed)
     with context.repository.view() as view:
         for key, (change, path) in keyed.items():
             try:
