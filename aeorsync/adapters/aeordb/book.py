@@ -236,7 +236,7 @@ class AeordbPeerBook:
                 )
             return last_sent + 1
 
-    def acked(self, link: int) -> int:
+    def last_acknowledged_response(self, link: int) -> int:
         """Return the number of the last response that the peer is known to have fully applied."""
         return self._turns(link)[1]
 

@@ -132,7 +132,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
         raise ConflictError(f"{text}; remove the start_time from this peer connection")
     progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
-    context.acked = await blocking.run(context.book.acked, context.link.id)
+    context.acked = await blocking.run(context.book.last_acknowledged_response, context.link.id)
     response, is_listing = await request_changes(context, progress)
     if is_listing:
         progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
