@@ -240,7 +240,7 @@ class AeordbPeerBook:
         """Return the number of the last response that the peer is known to have fully applied."""
         return self._turns(link)[1]
 
-    def ack(self, link: int, turn: int) -> None:
+    def record_acknowledgement(self, link: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
         with self._transaction() as database:
             last_sent, _ = self._turns(link)

@@ -67,7 +67,7 @@ class World:
     def tick(self, *, is_cut_off: bool = False) -> int:
         """Let the AeorDB node pull. If it is cut off, it does not save its new cursor."""
         token = None if self.cursor is None else parse_token(self.cursor)
-        self.book.ack(LINK.id, 0 if token is None else token.turn)
+        self.book.record_acknowledgement(LINK.id, 0 if token is None else token.turn)
         self.look()
         wall = cast("WallClock", SimpleNamespace(now_ms=lambda: self.now))
         peers = AeordbPeers(self.ours, self.book, bytes(32), wall)
