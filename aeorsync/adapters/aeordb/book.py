@@ -251,7 +251,7 @@ class AeordbPeerBook:
             database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             database.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
 
-    def doubt(self) -> None:
+    def mark_sent_states_uncertain(self) -> None:
         """Mark all sent states as uncertain, after a peer did not get all requested chunks."""
         with self._transaction() as database:
             database.execute("UPDATE given SET doubt = 1")

@@ -183,7 +183,7 @@ class AeordbPeers:
 
     async def record_missing_chunks(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
-        await blocking.run(self._book.doubt)
+        await blocking.run(self._book.mark_sent_states_uncertain)
 
     async def delete_peer_state(self, link: int) -> None:
         """Delete all stored data of a peer connection."""

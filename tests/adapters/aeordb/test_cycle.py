@@ -266,7 +266,7 @@ def test_nothing_is_concluded_when_a_chunk_could_not_be_sent() -> None:
     put(world.ours, "/a", b"ours")
     world.tick()
     world.theirs.delete("/a")  # stands for: it skipped the file
-    world.book.doubt()
+    world.book.mark_sent_states_uncertain()
     world.settle()
     assert files(world.ours) == world.theirs.files() == {"/a": b"ours"}
 
