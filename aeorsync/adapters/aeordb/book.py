@@ -256,7 +256,7 @@ class AeordbPeerBook:
         with self._transaction() as database:
             database.execute("UPDATE given SET doubt = 1")
 
-    def past(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
+    def keys_sent_up_to(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys of states sent up to a response, except uncertain states."""
         sql = (
             "SELECT DISTINCT key FROM given WHERE link = ? AND turn <= ? AND doubt = 0"

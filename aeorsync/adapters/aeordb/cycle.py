@@ -210,7 +210,7 @@ async def _apply_unreported_deletions(
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.book, context.link.id
-    while keys := await blocking.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(book.keys_sent_up_to, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
         observed = await blocking.run(book.observed_states, link, keys)
         gone = [key for key in keys if key not in observed and from_key(key) not in live]
