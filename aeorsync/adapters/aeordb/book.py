@@ -220,7 +220,7 @@ class AeordbPeerBook:
         A response without states reuses the previous number.
         """
         with self._transaction() as database:
-            last_sent, acked = self._turns(link)
+            last_sent, acked = self._response_numbers(link)
             if not states:
                 return last_sent
             database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, last_sent + 1, acked))
@@ -238,12 +238,12 @@ class AeordbPeerBook:
 
     def last_acknowledged_response(self, link: int) -> int:
         """Return the number of the last response that the peer is known to have fully applied."""
-        return self._turns(link)[1]
+        return self._response_numbers(link)[1]
 
     def record_acknowledgement(self, link: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
         with self._transaction() as database:
-            last_sent, _ = self._turns(link)
+            last_sent, _ = self._response_numbers(link)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
             turn = min(turn, _MAX_TURN)
@@ -283,7 +283,7 @@ class AeordbPeerBook:
             for table in tables:
                 database.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
 
-    def _turns(self, link: int) -> tuple[int, int]:
+    def _response_numbers(self, link: int) -> tuple[int, int]:
         row = self._one("SELECT told, acked FROM turns WHERE link = ?", link)
         return (0, 0) if row is None else (row[0], row[1])
 
