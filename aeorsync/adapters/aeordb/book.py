@@ -126,7 +126,7 @@ class AeordbPeerBook:
 
     def pull_progress(self, link: int) -> PullProgress | None:
         """Return the pull progress of a peer connection, or None."""
-        row = self._one("SELECT mark FROM peers WHERE link = ?", link)
+        row = self._fetch_one("SELECT mark FROM peers WHERE link = ?", link)
         return None if row is None else msgspec.msgpack.decode(row[0], type=PullProgress)
 
     def save_pull_progress(self, link: int, followed: PullProgress) -> None:
@@ -152,14 +152,14 @@ class AeordbPeerBook:
         sql = "SELECT kind, mark, context FROM had WHERE link = ? AND key = ?"
         found = {}
         for key in keys:
-            row = self._one(sql, link, key)
+            row = self._fetch_one(sql, link, key)
             if row is not None:
                 found[key] = _to_known_state(row)
         return found
 
     def any_observed_key(self, link: int) -> bytes | None:
         """Return the key of any path that the peer had; None when it had none."""
-        row = self._one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
+        row = self._fetch_one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
         return None if row is None else bytes(row[0])
 
     def keys_missing_from_listing(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
@@ -284,7 +284,7 @@ class AeordbPeerBook:
                 database.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
 
     def _response_numbers(self, link: int) -> tuple[int, int]:
-        row = self._one("SELECT told, acked FROM turns WHERE link = ?", link)
+        row = self._fetch_one("SELECT told, acked FROM turns WHERE link = ?", link)
         return (0, 0) if row is None else (row[0], row[1])
 
     def _prepare(self, path: Path | None) -> None:
@@ -298,7 +298,7 @@ class AeordbPeerBook:
                 f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
 
-    def _one(self, sql: str, *values: object) -> tuple[Any, ...] | None:
+    def _fetch_one(self, sql: str, *values: object) -> tuple[Any, ...] | None:
         rows = self._fetch_all(sql, *values)
         return rows[0] if rows else None
 
