@@ -107,7 +107,7 @@ class AeordbPeerBook:
             self._database = sqlite3.connect(
                 ":memory:" if path is None else path, isolation_level=None, check_same_thread=False
             )
-            self._prepare(path)
+            self._prepare_schema(path)
         except sqlite3.OperationalError as error:
             text = (
                 f"{path} cannot be opened: {error}; keep the file, and check the disk and the "
@@ -287,7 +287,7 @@ class AeordbPeerBook:
         row = self._fetch_one("SELECT told, acked FROM turns WHERE link = ?", link)
         return (0, 0) if row is None else (row[0], row[1])
 
-    def _prepare(self, path: Path | None) -> None:
+    def _prepare_schema(self, path: Path | None) -> None:
         version = self._database.execute("PRAGMA user_version").fetchone()[0]
         if version > SCHEMA_VERSION:
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
