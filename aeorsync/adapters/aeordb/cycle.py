@@ -75,7 +75,7 @@ class AeordbContext:
     """The context of one cycle with an AeorDB node. Belongs to one task."""
 
     repository: Repository
-    book: AeordbPeerBook
+    state_store: AeordbPeerBook
     remote: AeordbRemote
     link: PeerConnectionRecord
     node: str  # the peer's node id, as text; another id means another database
@@ -132,7 +132,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
         raise ConflictError(f"{text}; remove the start_time from this peer connection")
     progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
-    context.acked = await blocking.run(context.book.last_acknowledged_response, context.link.id)
+    context.acked = await blocking.run(context.state_store.last_acknowledged_response, context.link.id)
     response, is_listing = await request_changes(context, progress)
     if is_listing:
         progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
@@ -187,7 +187,7 @@ async def _apply_unlisted_deletions(
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = progress.listing
-    while keys := await blocking.run(context.book.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(context.state_store.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
         report = await _apply_batch(context, gone, wanted, progress, report)
@@ -209,7 +209,7 @@ async def _apply_unreported_deletions(
     changes = response.changes
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
-    after, book, link = b"", context.book, context.link.id
+    after, book, link = b"", context.state_store, context.link.id
     while keys := await blocking.run(book.keys_sent_up_to, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
         observed = await blocking.run(book.observed_states, link, keys)
@@ -234,7 +234,7 @@ async def request_changes(
         response = _validate_response(context, await context.remote.diff(None, current))
     if progress.listing and not await blocking.run(_lists_known_path, context, response):
         _log.warning("peer has lost its data; sending it again", peer=context.link.address)
-        await blocking.run(context.book.reset_peer, context.link.id)
+        await blocking.run(context.state_store.reset_peer, context.link.id)
     return response, True
 
 
@@ -294,7 +294,7 @@ async def _is_listing(
     if await blocking.run(_lists_known_path, context, response):
         return True
     is_odd = context.is_first or all(map(is_private, _added_paths(response)))
-    sample = await blocking.run(context.book.any_observed_key, context.link.id) if is_odd else None
+    sample = await blocking.run(context.state_store.any_observed_key, context.link.id) if is_odd else None
     if sample is None:
         return False
     path = from_key(sample)
@@ -313,7 +313,7 @@ def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     paths = _added_paths(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
-        if context.book.observed_states(context.link.id, keys) or context.book.sent_states(context.link.id, keys):
+        if context.state_store.observed_states(context.link.id, keys) or context.state_store.sent_states(context.link.id, keys):
             return True
     return False
 
@@ -339,8 +339,8 @@ def make_batch(
             continue
         if wanted.passes(path):
             keyed[to_key(path)] = (change, path)
-    observed = context.book.observed_states(context.link.id, keyed)
-    sent = context.book.sent_states(context.link.id, keyed)
+    observed = context.state_store.observed_states(context.link.id, keyed)
+    sent = context.state_store.sent_states(context.link.id, keyed)
     with context.repository.view() as view:
         for key, (change, path) in keyed.items():
             try:
@@ -569,7 +569,7 @@ def _estimated_chunk_size(file: _File) -> int:
 
 def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
-    book, link, repository = context.book, context.link, context.repository
+    book, link, repository = context.state_store, context.link, context.repository
     progress = book.pull_progress(link.id)
     if progress is not None and (
         progress.node != context.node
@@ -589,7 +589,7 @@ def _load_progress(context: AeordbContext) -> PullProgress:
 def _save_progress(context: AeordbContext, progress: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(progress, epoch=repository.epoch, seq=repository.head.seq)
-    context.book.save_pull_progress(context.link.id, place)
+    context.state_store.save_pull_progress(context.link.id, place)
 
 
 def _record_states(
@@ -598,14 +598,14 @@ def _record_states(
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
     _save_progress(context, progress)
-    context.book.record_observed_states(context.link.id, seen, progress.listing)
+    context.state_store.record_observed_states(context.link.id, seen, progress.listing)
 
 
 def _record_listed_paths(
     context: AeordbContext, group: Sequence[AeordbChange], listing: int
 ) -> None:
     keys = [_raw_key(change.path) for change in group]
-    context.book.record_listed_keys(context.link.id, keys, listing)
+    context.state_store.record_listed_keys(context.link.id, keys, listing)
 
 
 def _size(change: AeordbChange) -> int:
