@@ -210,12 +210,12 @@ class AeordbPeers:
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
-        reply = await blocking.run(self.page, puller.link.record.id, since, reader_filter)
+        reply = await blocking.run(self.read_page, puller.link.record.id, since, reader_filter)
         if reply.changes != Changes():
             puller.schedule_follow_up()
         return reply
 
-    def page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
+    def read_page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
         """Return one page of changes for a peer connection. Blocking."""
         repository, book, mark = self._repository, self._book, reader_filter.peer_scope.fingerprint
         token = None if since is None else parse_token(since)

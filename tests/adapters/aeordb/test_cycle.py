@@ -71,7 +71,7 @@ class World:
         self.look()
         wall = cast("WallClock", SimpleNamespace(now_ms=lambda: self.now))
         peers = AeordbPeers(self.ours, self.book, bytes(32), wall)
-        reply = peers.page(LINK.id, self.cursor, ReaderFilter(includes_tombstones=True))
+        reply = peers.read_page(LINK.id, self.cursor, ReaderFilter(includes_tombstones=True))
         told = msgspec.to_builtins(reply)
         found = self.ours.stored_chunks([bytes.fromhex(x) for x in told["chunk_hashes_needed"]])
         plain = [(c.id.hex(), bytes(self.ours.plain_chunk(c.id))) for c in found]
