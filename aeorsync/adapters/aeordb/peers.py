@@ -278,7 +278,7 @@ class _PageFiller:
         if key is None or key in self._sent or is_private(from_key(key)):
             return
         observed = self._book.observed_states(self._link, [key]).get(key)
-        state = self._state(key, entry, observed)
+        state = self._state_to_send(key, entry, observed)
         if state is None or state.mark == (GONE if observed is None else observed.mark):
             self._in_sync.append(key)
             return
@@ -290,7 +290,7 @@ class _PageFiller:
         self._book.clear_pending(self._link, self._in_sync)
         return self._book.record_sent_states(self._link, self._sent, now_ms)
 
-    def _state(self, key: bytes, entry: Entry | None, observed: KnownState | None) -> KnownState | None:
+    def _state_to_send(self, key: bytes, entry: Entry | None, observed: KnownState | None) -> KnownState | None:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
         visible = None if entry is None else visible_versions(entry)
         if entry is None or visible is None or not visible.is_live:
