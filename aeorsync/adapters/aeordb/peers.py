@@ -200,7 +200,7 @@ class AeordbPeers:
         since = request.since
         pullers = AeordbPullers(links, rights, self._book, PeerConnectionStore(self._repository))
         puller = await pullers.find(request)
-        reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.given)
+        reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.scope)
         if not puller.is_ready:
             head = self._repository.head
             root = since or format_token(0, 0, initial_cursor(self._repository, head))
@@ -314,7 +314,7 @@ class AeordbPuller:
 
     link: PeerConnection | None  # the peer connection, or None if it is not a peer
     is_ready: bool  # whether it may get changes now
-    given: PeerScope  # the paths whose changes it may receive
+    scope: PeerScope  # the paths whose changes it may receive
 
     def schedule_follow_up(self) -> None:
         """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""
@@ -358,8 +358,8 @@ class AeordbPullers:
                 "no changes are sent to this host until it is identified as a peer",
                 host=request.host,
             )
-            return AeordbPuller(None, is_ready=False, given=given)
-        return AeordbPuller(None, is_ready=True, given=given)
+            return AeordbPuller(None, is_ready=False, scope=given)
+        return AeordbPuller(None, is_ready=True, scope=given)
 
     async def _puller(self, link: PeerConnection) -> AeordbPuller:
         return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
