@@ -340,7 +340,7 @@ class AeordbPullers:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
             await blocking.run(self.book.record_acknowledgement, token.link, token.turn)
-            return await self._puller(known)
+            return await self._pull_and_describe(known)
         connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
         are_seen = await asyncio.gather(*map(_pull_first, connected))
         for link, is_seen in zip(connected, are_seen, strict=True):
@@ -349,7 +349,7 @@ class AeordbPullers:
                 # A known peer without a token is starting over, and may have lost its data.
                 peer.is_first = True
                 await blocking.run(self.book.record_acknowledgement, link.record.id, 0)
-                return await self._puller(link)
+                return await self._pull_and_describe(link)
         records = [link.record for link in links]
         records = await blocking.run(_possible_aeordb_peers, records, self.book, self.links_book)
         given = self._given(records)
@@ -361,7 +361,7 @@ class AeordbPullers:
             return AeordbPuller(None, is_ready=False, scope=given)
         return AeordbPuller(None, is_ready=True, scope=given)
 
-    async def _puller(self, link: PeerConnection) -> AeordbPuller:
+    async def _pull_and_describe(self, link: PeerConnection) -> AeordbPuller:
         return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
 
     def _given(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
