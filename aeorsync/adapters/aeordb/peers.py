@@ -352,7 +352,7 @@ class AeordbPullers:
                 return await self._pull_and_describe(link)
         records = [link.record for link in links]
         records = await blocking.run(_possible_aeordb_peers, records, self.book, self.links_book)
-        given = self._given(records)
+        given = self._scope_of(records)
         if await blocking.run(_any_resolves_to, request.host, records):
             _log.info(
                 "no changes are sent to this host until it is identified as a peer",
@@ -362,9 +362,9 @@ class AeordbPullers:
         return AeordbPuller(None, is_ready=True, scope=given)
 
     async def _pull_and_describe(self, link: PeerConnection) -> AeordbPuller:
-        return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
+        return AeordbPuller(link, await _pull_first(link), self._scope_of([link.record]))
 
-    def _given(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
+    def _scope_of(self, links: Sequence[PeerConnectionRecord]) -> PeerScope:
         return self.rights.narrow_scope(intersect_scopes(links))
 
 
