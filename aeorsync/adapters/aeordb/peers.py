@@ -328,7 +328,7 @@ class AeordbPullers:
 
     links: Mapping[int, PeerConnection]
     rights: WriteRights
-    book: AeordbPeerBook
+    state_store: AeordbPeerBook
     links_book: PeerConnectionStore
 
     async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
@@ -339,7 +339,7 @@ class AeordbPullers:
         if token is not None and known is not None:
             # The node saves a token only after processing the response that carried it, so it has
             # all changes of that response.
-            await blocking.run(self.book.record_acknowledgement, token.link, token.turn)
+            await blocking.run(self.state_store.record_acknowledgement, token.link, token.turn)
             return await self._pull_and_describe(known)
         connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
         are_seen = await asyncio.gather(*map(_pull_first, connected))
@@ -348,10 +348,10 @@ class AeordbPullers:
             if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
                 # A known peer without a token is starting over, and may have lost its data.
                 peer.is_first = True
-                await blocking.run(self.book.record_acknowledgement, link.record.id, 0)
+                await blocking.run(self.state_store.record_acknowledgement, link.record.id, 0)
                 return await self._pull_and_describe(link)
         records = [link.record for link in links]
-        records = await blocking.run(_possible_aeordb_peers, records, self.book, self.links_book)
+        records = await blocking.run(_possible_aeordb_peers, records, self.state_store, self.links_book)
         given = self._scope_of(records)
         if await blocking.run(_any_resolves_to, request.host, records):
             _log.info(
