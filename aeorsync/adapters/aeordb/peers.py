@@ -329,7 +329,7 @@ class AeordbPullers:
     links: Mapping[int, PeerConnection]
     rights: WriteRights
     state_store: AeordbPeerBook
-    links_book: PeerConnectionStore
+    connection_store: PeerConnectionStore
 
     async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
@@ -351,7 +351,7 @@ class AeordbPullers:
                 await blocking.run(self.state_store.record_acknowledgement, link.record.id, 0)
                 return await self._pull_and_describe(link)
         records = [link.record for link in links]
-        records = await blocking.run(_possible_aeordb_peers, records, self.state_store, self.links_book)
+        records = await blocking.run(_possible_aeordb_peers, records, self.state_store, self.connection_store)
         given = self._scope_of(records)
         if await blocking.run(_any_resolves_to, request.host, records):
             _log.info(
