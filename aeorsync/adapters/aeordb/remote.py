@@ -145,18 +145,18 @@ class AeordbRemote:
         ``current`` is this node's own root, which the protocol requires. ``paths`` are globs.
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
-        response = await self._read("/sync/diff", body, MAX_LISTING, DIFF_S)
+        response = await self._post_and_read("/sync/diff", body, MAX_LISTING, DIFF_S)
         return self._parse(response, AeordbDiff)
 
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Fetch chunks without verifying them. Chunks that the node lacks are omitted."""
         wanted = {name.hex(): name for name in ids}
         body = msgspec.json.encode(_ChunksRequest(list(wanted)))
-        response = await self._read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
+        response = await self._post_and_read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
         reply = self._parse(response, _ChunksReply)
         return {wanted[one.hash]: one.data for one in reply.chunks if one.hash in wanted}
 
-    async def _read(self, path: str, body: bytes, limit: int, deadline_s: float) -> bytes:
+    async def _post_and_read(self, path: str, body: bytes, limit: int, deadline_s: float) -> bytes:
         headers = {"Content-Type": "application/json", "Accept": "application/json"}
         response = bytearray()
         async with (
