@@ -104,7 +104,7 @@ class AeordbSession:
 
     async def check_sync_blocker(self) -> str | None:
         """Check the peer's health. Return the reason why syncing is blocked, or None."""
-        reason = await self._peer.unsettled(self._link.context.wall)
+        reason = await self._peer.check_sync_blocker(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock
         link.presence.record_heartbeat(

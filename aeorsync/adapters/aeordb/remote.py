@@ -189,7 +189,7 @@ class AeordbPeer:
     is_first: bool = True  # whether no cycle has succeeded yet
     clock: ClockEstimate = field(default_factory=ClockEstimate)  # estimated offset of its clock
 
-    async def unsettled(self, wall: WallClock) -> str | None:
+    async def check_sync_blocker(self, wall: WallClock) -> str | None:
         """Check the node's health and clock. Return the reason why syncing is blocked, or None."""
         began, sent = wall.monotonic(), wall.now_ms()
         probe = await self.remote.look()
