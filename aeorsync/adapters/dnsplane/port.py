@@ -65,7 +65,7 @@ class ClusterPort:
         self._admin = Admin(node, given, settings)
         self._files = RecordFiles(node.repository)
         self._senders = Senders(self._files)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._connections: set[asyncio.Task[None]] = set()
 
     @asynccontextmanager
@@ -104,12 +104,12 @@ class ClusterPort:
         if isinstance(message, wire.Ping):
             return wire.Pong()
         if isinstance(message, wire.Pull):
-            async with self._turn:
+            async with self._lock:
                 return await blocking.run(self._senders.own_snapshot, self._node.wall.now_ms())
         if isinstance(message, wire.AdminChange):
             return await self._admin.apply(message)
         if isinstance(message, wire.Snapshot):
-            async with self._turn:
+            async with self._lock:
                 await blocking.run(self._import_snapshot, message)
         return None
 
