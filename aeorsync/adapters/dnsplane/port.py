@@ -74,7 +74,7 @@ class ClusterPort:
         if listeners and not self._admin.token:
             _log.warning("the cluster port rejects all clients: AEORSYNC_CLUSTER_TOKEN is not set")
         servers = [
-            await asyncio.start_server(self._connected, sock=one.dup()) for one in listeners
+            await asyncio.start_server(self._serve_connection, sock=one.dup()) for one in listeners
         ]
         try:
             yield
@@ -86,7 +86,7 @@ class ClusterPort:
             if self._connections:
                 await asyncio.wait(self._connections)
 
-    async def _connected(self, reader: StreamReader, writer: StreamWriter) -> None:
+    async def _serve_connection(self, reader: StreamReader, writer: StreamWriter) -> None:
         task = asyncio.current_task()
         if task is None or len(self._connections) >= MAX_CONNECTIONS:
             writer.transport.abort()
