@@ -224,7 +224,7 @@ class Admin:
         self.token = settings.cluster_token  # authenticates clients of the port
         self._node = node
         self._given = given
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def apply(self, change: AdminChange) -> AdminOk | AdminFail:
         """Apply the settings in a message, or reject the message."""
@@ -236,7 +236,7 @@ class Admin:
         try:
             values, peers = _validate_change(change)
             member = self._node.member
-            async with self._turn:
+            async with self._lock:
                 # Change the role first, because the node's settings may forbid it.
                 if role := _role(change):
                     await blocking.await_result(member.roles.change(member.node_id, role))
