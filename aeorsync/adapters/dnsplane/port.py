@@ -244,14 +244,14 @@ class Admin:
                 self.token = str(values.get("cluster_token", self.token))
                 if change.cluster_sync_interval_seconds is not None:
                     member.set_sync_interval(change.cluster_sync_interval_seconds)
-                await member.add_peers(await self._members_at(peers))
+                await member.add_peers(await self._member_urls_at(peers))
         except AeorError as error:
             return AdminFail(error.message)
         changed = [*sorted(values), *role]
         _log.info("settings changed through the cluster port", changed=changed, peers=peers)
         return AdminOk()
 
-    async def _members_at(self, addresses: list[str]) -> list[str]:
+    async def _member_urls_at(self, addresses: list[str]) -> list[str]:
         """Return the URLs of the cluster members that are known to be at the given addresses.
 
         The other addresses in dnsplane's list are dnsplane nodes. They do not speak HTTP, so they
