@@ -119,7 +119,7 @@ class RecordFiles:
                 continue
             found: tuple[bytes, bytes] | None
             try:
-                found = known.get(version.content.hash) or self._record_in(version)
+                found = known.get(version.content.hash) or self._read_record(version)
             except BadRequestError as error:
                 _log.warning("file is not a valid DNS record", path=path, reason=error.message)
                 found = self._last_record(view, path)
@@ -135,10 +135,10 @@ class RecordFiles:
             if past.end == "deleted":
                 break
             with suppress(BadRequestError, CorruptError):
-                return self._record_in(past.version)
+                return self._read_record(past.version)
         return None
 
-    def _record_in(self, version: Version) -> tuple[bytes, bytes]:
+    def _read_record(self, version: Version) -> tuple[bytes, bytes]:
         if version.content.size > 2 * MAX_RECORD:
             raise BadRequestError(f"it has more than {2 * MAX_RECORD} bytes")
         data = b"".join(self.repository.read(version.content))
