@@ -122,14 +122,14 @@ class RecordFiles:
                 found = known.get(version.content.hash) or self._read_record(version)
             except BadRequestError as error:
                 _log.warning("file is not a valid DNS record", path=path, reason=error.message)
-                found = self._last_record(view, path)
+                found = self._last_valid_record(view, path)
             else:
                 if len(self._known) < MAX_KNOWN:
                     self._known[version.content.hash] = found
             if found is not None:
                 yield RecordFile(path, *found, entry, version)
 
-    def _last_record(self, view: View, path: TreePath) -> tuple[bytes, bytes] | None:
+    def _last_valid_record(self, view: View, path: TreePath) -> tuple[bytes, bytes] | None:
         """Return a file's last valid record, because dnsplane nodes delete omitted records."""
         for past in sorted(past_versions(view, path), key=lambda one: one.until)[::-1]:
             if past.end == "deleted":
