@@ -85,14 +85,14 @@ class HistoryHandover:
         kept = await self._holdings.files_confirmed_by(node, files)
         lacking = [one for one in files if one not in kept]
         if lacking and await self._holdings.request_confirmation(node, HoldingRequest([])) is None:
-            raise _unreachable(node)
+            raise _unreachable_error(node)
         return lacking
 
     async def _request_fetch(self, node: int, files: Sequence[SurplusFile]) -> str | None:
         """Have a node fetch some files; return why it could not."""
         link = self._holdings.connection_to(node)
         if link is None or link.remote is None:
-            raise _unreachable(node)
+            raise _unreachable_error(node)
         named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in files]
         body = msgspec.json.encode(FetchPastRequest(named))
         try:
@@ -107,7 +107,7 @@ class HistoryHandover:
             return f"its response is invalid: {error}"
 
 
-def _unreachable(node: int) -> UnavailableError:
+def _unreachable_error(node: int) -> UnavailableError:
     return UnavailableError(f"node {node} must receive old versions, but cannot be reached")
 
 
