@@ -26,7 +26,7 @@ from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_o
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
-from aeorsync.cluster.placement.history_handover import fetch_past
+from aeorsync.cluster.placement.history_handover import fetch_requested_versions
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import (
@@ -180,7 +180,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     if len(request.files) > MAX_PER_REQUEST:
         raise TooLargeError(f"one request names at most {MAX_PER_REQUEST} files")
     return json_response(
-        await fetch_past(call.node.repository, call.node.member.content_fetcher, request.files)
+        await fetch_requested_versions(call.node.repository, call.node.member.content_fetcher, request.files)
     )
 
 

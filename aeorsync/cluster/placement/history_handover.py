@@ -2,7 +2,7 @@
 
 Replication gives every node the list of these versions, but not their contents. A node has only
 the contents that it received while they were current. The leaving node therefore asks which
-versions the other node can read, has it fetch the rest (`fetch_past`), and asks again.
+versions the other node can read, has it fetch the rest (`fetch_requested_versions`), and asks again.
 
 Folders that limit their copies are not handled here, because their nodes fetch the version history
 themselves (`cluster.placement.rebalancer`).
@@ -111,7 +111,7 @@ def _unreachable_error(node: int) -> UnavailableError:
     return UnavailableError(f"node {node} must receive old versions, but cannot be reached")
 
 
-async def fetch_past(
+async def fetch_requested_versions(
     repository: Repository, source: ContentFetcher, files: Sequence[HeldFile]
 ) -> FetchPastReply:
     """Fetch the requested versions that this node lists, for a node that is leaving."""

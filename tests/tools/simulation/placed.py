@@ -23,7 +23,7 @@ import msgspec
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
-from aeorsync.cluster.placement.history_handover import fetch_past
+from aeorsync.cluster.placement.history_handover import fetch_requested_versions
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
@@ -177,7 +177,7 @@ class PlacedWire(Wire):
 
         async def answer() -> bytes:
             if path == "/sync/fetch-past":
-                fetched = await fetch_past(self._to.repository, self._to.source, request.files)
+                fetched = await fetch_requested_versions(self._to.repository, self._to.source, request.files)
                 return msgspec.json.encode(fetched)
             whole = self._to.holdings.complete_trees(request.trees)
             reply = await self._to.holdings.confirm_stored_files(request.files)
