@@ -6,7 +6,7 @@ it and it has just read all of the file's bytes. Dropping is the only step that 
 these rules apply:
 
     a node confirms a file     if it was about to drop the file, it stops dropping files; it then
-                               reads the file, and drops none in that partition for `PROMISE_S`
+                               reads the file, and drops none in that partition for `RETENTION_PROMISE_S`
     a node drops a file        the confirmations are at most `RELEASE_S` old
     the placement changes      the release ends immediately
 
@@ -58,7 +58,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.holdings import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB
 
-PROMISE_S: Final = 1800.0
+RETENTION_PROMISE_S: Final = 1800.0
 """Time during which a node that confirmed a file drops no file in the same partition."""
 RELEASE_S: Final = 1200.0
 """Time after which confirmations from other nodes expire."""
@@ -138,7 +138,7 @@ class Holdings:
         """Begin a release of those files that this node has not promised to keep."""
         parts = {one: partition_of(from_key(one.key)) for one in surplus}
         with self._lock:
-            since = self._wall.monotonic() - PROMISE_S
+            since = self._wall.monotonic() - RETENTION_PROMISE_S
             self._promised = {part: at for part, at in self._promised.items() if at > since}
             marks = (one.fingerprint for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)

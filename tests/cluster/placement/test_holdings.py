@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.placement import holdings
-from aeorsync.cluster.placement.holdings import PROMISE_S, RELEASE_S, Holdings
+from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, RELEASE_S, Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
@@ -109,7 +109,7 @@ async def test_confirmed_file_is_retained_for_a_while_despite_policy_changes(
     assert not node.placement.is_placed_here(it.key)
     await it.run.quiet()
     assert not (await node.holdings.release()).has(it.key, it.content.hash)
-    it.run.world.now += int(PROMISE_S * 1000) + 1
+    it.run.world.now += int(RETENTION_PROMISE_S * 1000) + 1
     assert (await node.holdings.release()).has(it.key, it.content.hash)
 
 
