@@ -7,7 +7,7 @@ these rules apply:
 
     a node confirms a file     if it was about to drop the file, it stops dropping files; it then
                                reads the file, and drops none in that partition for `RETENTION_PROMISE_S`
-    a node drops a file        the confirmations are at most `RELEASE_S` old
+    a node drops a file        the confirmations are at most `CONFIRMATION_LIFETIME_S` old
     the placement changes      the release ends immediately
 
 No file is lost, even if nodes disagree on the placement, or restart and forget their promises. Of
@@ -60,7 +60,7 @@ from aeorsync.wire.limits import MIB
 
 RETENTION_PROMISE_S: Final = 1800.0
 """Time during which a node that confirmed a file drops no file in the same partition."""
-RELEASE_S: Final = 1200.0
+CONFIRMATION_LIFETIME_S: Final = 1200.0
 """Time after which confirmations from other nodes expire."""
 MAX_PER_REQUEST: Final = 2000
 """Maximum number of files, and of trees, in one request."""
@@ -147,7 +147,7 @@ class Holdings:
             return self._released
 
     def _make_expiry_check(self) -> Callable[[], bool]:
-        """Return a function that checks that `RELEASE_S` has not elapsed.
+        """Return a function that checks that `CONFIRMATION_LIFETIME_S` has not elapsed.
 
         The wall clock is checked too, because the monotonic clock may stop during suspend.
         """
@@ -155,7 +155,7 @@ class Holdings:
 
         def is_fresh() -> bool:
             slept_s = (self._wall.now_ms() - began_ms) / 1000
-            return self._wall.monotonic() - began < RELEASE_S and 0 <= slept_s < RELEASE_S
+            return self._wall.monotonic() - began < CONFIRMATION_LIFETIME_S and 0 <= slept_s < CONFIRMATION_LIFETIME_S
 
         return is_fresh
 

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.placement import holdings
-from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, RELEASE_S, Holdings
+from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, CONFIRMATION_LIFETIME_S, Holdings
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
@@ -118,9 +118,9 @@ async def test_confirmations_from_holders_expire(it: Story, *, sleeps: bool) -> 
     released = await it.writer.holdings.release()
     assert it.has(released)
     if sleeps:  # during suspend, only the wall clock advances
-        it.writer.clock.offset += int(RELEASE_S * 1000)
+        it.writer.clock.offset += int(CONFIRMATION_LIFETIME_S * 1000)
     else:
-        it.run.world.now += int(RELEASE_S * 1000)
+        it.run.world.now += int(CONFIRMATION_LIFETIME_S * 1000)
     assert not it.has(released)
 
 
