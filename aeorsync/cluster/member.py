@@ -55,7 +55,7 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
-from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
@@ -157,7 +157,7 @@ class Member:
         )
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
-        self.holdings = Holdings(repository, links, wall)
+        self.holdings = StorageConfirmations(repository, links, wall)
         self.rebalancer = Rebalancer(self.holdings, self.content_fetcher, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings, find_contents
+from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations, find_contents
 from aeorsync.cluster.placement.survey import SurplusFile, past_files
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import parse_hash
@@ -33,7 +33,7 @@ _BATCH_BYTES = 64 * MIB
 class HistoryHandover:
     """Hands over the version history of fully replicated folders. Belongs to one event loop."""
 
-    def __init__(self, repository: Repository, holdings: Holdings) -> None:
+    def __init__(self, repository: Repository, holdings: StorageConfirmations) -> None:
         self._repository = repository
         self._holdings = holdings
         self._refusals: dict[int, str] = {}

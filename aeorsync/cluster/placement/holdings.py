@@ -72,7 +72,7 @@ _REQUEST_BYTES: Final = 256 * MIB
 _log = get_logger(__name__)
 
 
-class Holdings:
+class StorageConfirmations:
     """Exchanges storage confirmations with other nodes. Belongs to one event loop."""
 
     def __init__(

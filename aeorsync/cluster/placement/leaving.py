@@ -28,7 +28,7 @@ from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.history_handover import HistoryHandover
-from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
+from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations
 from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key
@@ -99,7 +99,7 @@ class Departure:
     def __init__(
         self,
         context: PeerConnectionContext,
-        holdings: Holdings,
+        holdings: StorageConfirmations,
         guarantees: ConsistencyGuarantees,
         trees: SnapshotTreeFetcher,
     ) -> None:
@@ -345,7 +345,7 @@ class Handover:
     this node. The comparison is therefore repeated until a pass has nothing to wait for.
     """
 
-    def __init__(self, repository: Repository, holdings: Holdings) -> None:
+    def __init__(self, repository: Repository, holdings: StorageConfirmations) -> None:
         self._repository, self._placement = repository, repository.placement
         self._holdings = holdings
         self._confirmed: set[bytes] = set()
@@ -450,7 +450,7 @@ class RemoteVerification:
 
     A node's index may list a file that has not been read for years and is no longer readable.
     While two nodes have everything, each can repair the other. A node that leaves a single node
-    behind therefore has that node read every byte first (`Holdings.confirm_stored_files`), which takes as long
+    behind therefore has that node read every byte first (`StorageConfirmations.confirm_stored_files`), which takes as long
     as reading its disk.
 
     The same applies while any folder limits its copies. Another folder may have had its limit
@@ -458,7 +458,7 @@ class RemoteVerification:
     files.
     """
 
-    def __init__(self, repository: Repository, holdings: Holdings) -> None:
+    def __init__(self, repository: Repository, holdings: StorageConfirmations) -> None:
         self._repository = repository
         self._holdings = holdings
         self._verified: set[bytes] = set()

@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
+from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, StorageConfirmations
 from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
@@ -92,7 +92,7 @@ NO_MOVES: Final = Moves()
 class Rebalancer:
     """Fetches the content that the placement assigns to this node. Belongs to one event loop."""
 
-    def __init__(self, holdings: Holdings, source: ContentFetcher, replace_after_s: float) -> None:
+    def __init__(self, holdings: StorageConfirmations, source: ContentFetcher, replace_after_s: float) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._links = holdings.links

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.placement import holdings
-from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, CONFIRMATION_LIFETIME_S, Holdings
+from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, CONFIRMATION_LIFETIME_S, StorageConfirmations
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
@@ -90,7 +90,7 @@ async def test_tree_nodes_shared_by_snapshots_are_read_once_for_confirmation(
     files = [HeldFile(path, content_hash(body).hex()) for path, body in old.items()]
     monkeypatch.setattr(holdings, "past_versions", lambda *_: ())  # thinned out by now
     with patch.object(NodeCache, "read", autospec=True, side_effect=NodeCache.read) as read:
-        reply = await Holdings(ours, dict, FakeClock()).confirm_stored_files(files)
+        reply = await StorageConfirmations(ours, dict, FakeClock()).confirm_stored_files(files)
     assert reply.held == list(range(1, 300))
     assert read.call_count < 10 * len(files)
 
@@ -186,4 +186,4 @@ async def test_incomplete_snapshot_tree_does_not_block_other_confirmations(
         holdings, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"}
     )
     files = [HeldFile("/a", content_hash(body).hex()) for body in (b"then", b"a")]
-    assert (await Holdings(ours, dict, FakeClock()).confirm_stored_files(files)).held == [1]
+    assert (await StorageConfirmations(ours, dict, FakeClock()).confirm_stored_files(files)).held == [1]

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.maintenance.collector import GarbageCollector
@@ -61,7 +61,7 @@ class Process:
             )
             for node in placement.nodes
         }
-        self.holdings = Holdings(repository, lambda: links, SystemClock())
+        self.holdings = StorageConfirmations(repository, lambda: links, SystemClock())
 
     def release(self) -> DroppableFiles:
         """Ask other nodes which local files may be dropped."""

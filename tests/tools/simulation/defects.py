@@ -12,7 +12,7 @@ from unittest.mock import patch
 from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
-from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.cluster.placement.leaving import Handover
 from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.core import hlc, merge
@@ -86,7 +86,7 @@ def _forgets_early(self: tombstones.TombstoneCollector) -> object:
     return survey
 
 
-def _end_own_release(self: Holdings, files: Sequence[tuple[bytes, bytes]]) -> None:
+def _end_own_release(self: StorageConfirmations, files: Sequence[tuple[bytes, bytes]]) -> None:
     if any(self._released.has(*one) for one in files):
         EVICTION_PERMIT.remove(self.repository)
 
@@ -147,7 +147,7 @@ DEFECTS: dict[str, Defect] = {
     "moves data before the clocks agree": _patched(
         PeerConnection, "apply_clock_check", lambda *_: True
     ),
-    "confirms what another process drops": _patched(Holdings, "_end_release", _end_own_release),
+    "confirms what another process drops": _patched(StorageConfirmations, "_end_release", _end_own_release),
     "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",

@@ -24,7 +24,7 @@ from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
-from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
@@ -82,7 +82,7 @@ class PlacedNode(Node):
 
     cluster: "Placed | None" = None
     placement: Placement = field(init=False)
-    holdings: Holdings = field(init=False)
+    holdings: StorageConfirmations = field(init=False)
     keeper: Rebalancer = field(init=False)
     leaving: Departure = field(init=False)
     source: ContentFetcher = field(init=False)
@@ -93,7 +93,7 @@ class PlacedNode(Node):
         Node.open(self)
         repository = self.repository
         self.placement = repository.placement
-        self.holdings = Holdings(repository, self.links, self.clock)
+        self.holdings = StorageConfirmations(repository, self.links, self.clock)
         self.source = ContentFetcher(repository, self.ways)
         self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S)
         self.leaving = make_leaving(self)
