@@ -252,7 +252,7 @@ class StorageConfirmations:
         with self.repository.view() as view:
             roots = retained_roots(self.repository) if ours else ()
             then = get_from_trees(
-                roots, partial(_node_if_here, view), (wanted[at][0] for at in ours)
+                roots, partial(_tree_node_or_empty, view), (wanted[at][0] for at in ours)
             )
             for at in ours:
                 key, whole = wanted[at]
@@ -281,7 +281,7 @@ class StorageConfirmations:
             EVICTION_PERMIT.remove(repository)
 
 
-def _node_if_here(view: View, name: bytes) -> Node:
+def _tree_node_or_empty(view: View, name: bytes) -> Node:
     """Return a tree node; an empty one if it is missing, as while a snapshot arrives."""
     try:
         return view.cache.read(name)
