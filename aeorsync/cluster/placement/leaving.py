@@ -45,7 +45,7 @@ from aeorsync.wire.holdings import HoldingRequest
 
 POLL_S: Final = 2.0
 """Seconds between checks of the other nodes' progress."""
-_ASK_S: Final = 5.0
+_POSITION_REQUEST_TIMEOUT_S: Final = 5.0
 
 RETRY_S: Final = 5.0
 """Seconds before confirmations are requested again, if none was received."""
@@ -299,7 +299,7 @@ class Departure:
             taken = await self._acknowledged_by(head.seq)
             if not taken & others:
                 with suppress(QuorumError):  # makes all peers report their positions now
-                    await self._guarantees.wait_for_majority(None, _ASK_S)
+                    await self._guarantees.wait_for_majority(None, _POSITION_REQUEST_TIMEOUT_S)
                 taken = await self._acknowledged_by(head.seq)
         found: list[int] = []
         for node in sorted(others):
