@@ -49,7 +49,7 @@ _POSITION_REQUEST_TIMEOUT_S: Final = 5.0
 
 RETRY_S: Final = 5.0
 """Seconds before confirmations are requested again, if none was received."""
-PASS_S: Final = 60.0
+CONFIRMATION_ROUND_S: Final = 60.0
 """Time during which confirmations are retried before the next full comparison."""
 MAX_LEFT: Final = 100_000
 """Maximum number of unconfirmed files to track at a time; the rest are counted later."""
@@ -383,7 +383,7 @@ class Handover:
                     return False
         finally:
             await blocking.run(steps.close)
-        return await self._request_confirmations(0, PASS_S) and is_whole
+        return await self._request_confirmations(0, CONFIRMATION_ROUND_S) and is_whole
 
     async def _request_confirmations(self, max_left: int, seconds: float = inf) -> bool:
         """Request confirmations until at most ``max_left`` files remain.
