@@ -51,7 +51,7 @@ RETRY_S: Final = 5.0
 """Seconds before confirmations are requested again, if none was received."""
 CONFIRMATION_ROUND_S: Final = 60.0
 """Time during which confirmations are retried before the next full comparison."""
-MAX_LEFT: Final = 100_000
+MAX_UNCONFIRMED_FILES: Final = 100_000
 """Maximum number of unconfirmed files to track at a time; the rest are counted later."""
 _BATCH_FILES: Final = 500
 _MAX_CONFIRMED: Final = 1_000_000
@@ -378,8 +378,8 @@ class Handover:
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
                 self._queue_files(found.surplus)
-                is_whole = await self._request_confirmations(MAX_LEFT) and is_whole
-                if len(self._left) > MAX_LEFT:
+                is_whole = await self._request_confirmations(MAX_UNCONFIRMED_FILES) and is_whole
+                if len(self._left) > MAX_UNCONFIRMED_FILES:
                     return False
         finally:
             await blocking.run(steps.close)
