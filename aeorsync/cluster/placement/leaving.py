@@ -56,7 +56,7 @@ MAX_UNCONFIRMED_FILES: Final = 100_000
 _BATCH_FILES: Final = 500
 _MAX_CONFIRMED: Final = 1_000_000
 
-_MAX_READ: Final = 5_000_000
+_MAX_VERIFIED_FILES: Final = 5_000_000
 
 _log = get_logger(__name__)
 
@@ -492,7 +492,7 @@ class RemoteVerification:
                 )
         finally:
             await blocking.run(steps.close)
-        if len(self._verified) > _MAX_READ:
+        if len(self._verified) > _MAX_VERIFIED_FILES:
             self._verified.clear()  # they are read again if anything changes
         self._done, self.problem = asked, None
         return True
