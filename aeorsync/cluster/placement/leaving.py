@@ -109,7 +109,7 @@ class Departure:
         self._guarantees = guarantees
         self._trees = trees
         self._checked_roots: Collection[bytes] = ()
-        self._files = Handover(context.repository, holdings)
+        self._files = FileHandover(context.repository, holdings)
         self._verification = RemoteVerification(context.repository, holdings)
         self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
@@ -336,7 +336,7 @@ class Departure:
         return True
 
 
-class Handover:
+class FileHandover:
     """Tracks the files that their new holders have not confirmed. Belongs to one event loop.
 
     A confirmed file needs no second check while the placement is unchanged. Its holder drops it

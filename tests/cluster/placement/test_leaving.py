@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
 from aeorsync.cluster.placement import leaving
-from aeorsync.cluster.placement.leaving import Departure, Handover
+from aeorsync.cluster.placement.leaving import Departure, FileHandover
 from aeorsync.cluster.placement.survey import SurplusFile
 from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
@@ -51,9 +51,9 @@ def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
 
 
-async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int]:
+async def handed_over(ours: Repository, holders: Holders) -> tuple[FileHandover, int]:
     """Complete a handover and return it with the number of scans it took."""
-    handover, looks = Handover(ours, holders), 1
+    handover, looks = FileHandover(ours, holders), 1
     while not await handover.wait_until_confirmed("one"):
         looks += 1
     return handover, looks

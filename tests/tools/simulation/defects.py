@@ -13,7 +13,7 @@ from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.holdings import StorageConfirmations
-from aeorsync.cluster.placement.leaving import Handover
+from aeorsync.cluster.placement.leaving import FileHandover
 from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath
@@ -148,7 +148,7 @@ DEFECTS: dict[str, Defect] = {
         PeerConnection, "apply_clock_check", lambda *_: True
     ),
     "confirms what another process drops": _patched(StorageConfirmations, "_end_release", _end_own_release),
-    "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
+    "leaves with what only it has": _patched(FileHandover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
         lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),
