@@ -41,7 +41,7 @@ _GROUP_BYTES: Final = 16 * MIB
 _PATHS: Final = 10
 _NO_SOURCE: Final = "no reachable node has them"
 
-PAST_PAUSE_S: Final = 300.0
+HISTORY_SCAN_PAUSE_S: Final = 300.0
 """Seconds between scans for missing old versions, while the placement is unchanged."""
 _MAX_PAST: Final = 100_000
 """Maximum number of files per scan; the next scan finds the rest."""
@@ -299,7 +299,7 @@ class HistoryFetcher:
         if digest != self._digest:
             await blocking.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
         self._digest, self._scanned_tombstone_root = digest, None if left else graves
-        self._again_at = now() + PAST_PAUSE_S
+        self._again_at = now() + HISTORY_SCAN_PAUSE_S
 
     def _find_missing_contents(self) -> list[Content]:
         found: dict[Content, bytes] = {}

@@ -227,7 +227,7 @@ class Placed(Small):
     def scaled(cls) -> Iterator[None]:
         """Two chunks make a manifest, three entries a tree node, and nobody pauses."""
         with (
-            patch.object(keeper_module, "PAST_PAUSE_S", 0.0),
+            patch.object(keeper_module, "HISTORY_SCAN_PAUSE_S", 0.0),
             patch.object(manifest, "MAX_INLINE_REFS", 1),
             patch.object(merkle, "_BOUNDARY", (1 << 32) // 3),
         ):
