@@ -43,7 +43,7 @@ _NO_SOURCE: Final = "no reachable node has them"
 
 HISTORY_SCAN_PAUSE_S: Final = 300.0
 """Seconds between scans for missing old versions, while the placement is unchanged."""
-_MAX_PAST: Final = 100_000
+_MAX_VERSIONS_PER_SCAN: Final = 100_000
 """Maximum number of files per scan; the next scan finds the rest."""
 
 _log = get_logger(__name__)
@@ -291,7 +291,7 @@ class HistoryFetcher:
             _log.info(
                 "old versions fetched that belong here", files=len(lacking) - left, left=left
             )
-        if len(lacking) > _MAX_PAST and left < len(lacking):
+        if len(lacking) > _MAX_VERSIONS_PER_SCAN and left < len(lacking):
             return  # the next scan continues immediately; until then nothing counts as lost
         if is_broken and digest != self._tried:
             self._tried = digest  # retry once: a peer may have been offline briefly
@@ -308,7 +308,7 @@ class HistoryFetcher:
         with closing(lacking_past(self._repository)) as steps:
             for some in steps:
                 found.update(some)
-                if len(found) > _MAX_PAST:
+                if len(found) > _MAX_VERSIONS_PER_SCAN:
                     break
         return [*found]
 

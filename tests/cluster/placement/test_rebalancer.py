@@ -200,7 +200,7 @@ async def test_next_scan_finds_what_one_scan_left_out(
             yield from ({content: key} for content, key in some.items())
 
     monkeypatch.setattr(fetching, "lacking_past", one_by_one)
-    monkeypatch.setattr(fetching, "_MAX_PAST", 0)
+    monkeypatch.setattr(fetching, "_MAX_VERSIONS_PER_SCAN", 0)
     old = []
     for text in (b"the second film", b"the third film", b"the fourth film"):
         it.run.world.now += HOUR_MS
