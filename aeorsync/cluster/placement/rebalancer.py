@@ -38,7 +38,7 @@ RETRY_S: Final = 30.0
 MAX_LACKING: Final = 100_000
 """Maximum number of files to fetch before the next full comparison."""
 _GROUP_BYTES: Final = 16 * MIB
-_PATHS: Final = 10
+_MAX_LISTED_PATHS: Final = 10
 _NO_SOURCE: Final = "no reachable node has them"
 
 HISTORY_SCAN_PAUSE_S: Final = 300.0
@@ -182,7 +182,7 @@ class Rebalancer:
             await blocking.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
         found = await blocking.run(self._scan)
-        self._last_scan = seq, list(islice(found.lacking, _PATHS))
+        self._last_scan = seq, list(islice(found.lacking, _MAX_LISTED_PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.surplus)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
@@ -191,7 +191,7 @@ class Rebalancer:
             is_complete=not found.lacking,
             lacking=len(found.lacking),
             lacking_bytes=size,
-            paths=[*map(from_key, islice(keys, _PATHS))],
+            paths=[*map(from_key, islice(keys, _MAX_LISTED_PATHS))],
             spare=len(found.surplus),
             spare_bytes=sum(one.content.size for one in found.surplus),
             problem=None,
