@@ -35,7 +35,7 @@ POLL_S: Final = 2.0
 """Seconds between checks for placement changes."""
 RETRY_S: Final = 30.0
 """Seconds until the next attempt, if not everything could be fetched."""
-MAX_LACKING: Final = 100_000
+MAX_MISSING_FILES: Final = 100_000
 """Maximum number of files to fetch before the next full comparison."""
 _GROUP_BYTES: Final = 16 * MIB
 _MAX_LISTED_PATHS: Final = 10
@@ -221,7 +221,7 @@ class Rebalancer:
             for found in steps:
                 whole.lacking.update(found.lacking)
                 whole.surplus.extend(found.surplus)
-                if len(whole.lacking) > MAX_LACKING:
+                if len(whole.lacking) > MAX_MISSING_FILES:
                     break
         return whole
 
