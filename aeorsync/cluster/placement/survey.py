@@ -18,7 +18,7 @@ from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import is_system_key
 
-LEAVES: Final = 32
+LEAVES_PER_STEP: Final = 32
 """Tree nodes with entries that one step reads; each has about 60 entries."""
 _SAMPLE: Final = 1000
 
@@ -137,7 +137,7 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
 def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
 ) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Yield the entries of the trees with some roots, those of `LEAVES` tree nodes at a time."""
+    """Yield the entries of the trees with some roots, those of `LEAVES_PER_STEP` tree nodes at a time."""
     seen, leaves, entries = {EMPTY_ROOT}, 0, list[tuple[bytes, bytes]]()
     while waiting:
         name = waiting.pop()
@@ -153,7 +153,7 @@ def _iter_entry_batches(
             continue
         entries += zip(node.keys, node.values, strict=True)
         leaves += 1
-        if leaves % LEAVES == 0:
+        if leaves % LEAVES_PER_STEP == 0:
             yield entries
             entries = []
     if entries:
