@@ -20,7 +20,7 @@ from aeorsync.storage.tree.views import is_system_key
 
 LEAVES_PER_STEP: Final = 32
 """Tree nodes with entries that one step reads; each has about 60 entries."""
-_SAMPLE: Final = 1000
+_CHUNKS_PER_LOOKUP: Final = 1000
 
 
 class SurplusFile(NamedTuple):
@@ -208,7 +208,7 @@ def _has_any_chunk(repository: Repository, content: Content, held: set[bytes]) -
         return any(name in held for name, _ in references(content.refs))
     try:
         names = (name for _, name, _ in repository.references(content))
-        while some := list(islice(names, _SAMPLE)):
+        while some := list(islice(names, _CHUNKS_PER_LOOKUP)):
             if repository.store.chunk_sizes(some):
                 return True
     except CorruptError:
