@@ -28,7 +28,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.placement.survey import SurplusFile, survey
+from aeorsync.cluster.placement.survey import SurplusFile, scan_placement
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
@@ -127,7 +127,7 @@ class StorageConfirmations:
 
     def _spare(self) -> list[SurplusFile]:
         surplus: list[SurplusFile] = []
-        with closing(survey(self.repository)) as steps:
+        with closing(scan_placement(self.repository)) as steps:
             for found in steps:
                 surplus += found.surplus
                 if len(surplus) >= MAX_DROPPED_FILES:

@@ -29,7 +29,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations
-from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
+from aeorsync.cluster.placement.survey import SurplusFile, all_files, scan_placement
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
@@ -374,7 +374,7 @@ class FileHandover:
         self.files = self.size = self.deleted = 0
         if not digest:
             return True
-        steps, is_whole = survey(self._repository), True
+        steps, is_whole = scan_placement(self._repository), True
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
                 self._queue_files(found.surplus)

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, StorageConfirmations
-from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
+from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, scan_placement
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Availability
@@ -217,7 +217,7 @@ class Rebalancer:
     def _scan(self) -> SurveyResult:
         """Compare everything. Blocking."""
         whole = SurveyResult({}, [])
-        with closing(survey(self._repository, find_missing=True)) as steps:
+        with closing(scan_placement(self._repository, find_missing=True)) as steps:
             for found in steps:
                 whole.lacking.update(found.lacking)
                 whole.surplus.extend(found.surplus)

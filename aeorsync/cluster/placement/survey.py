@@ -44,7 +44,7 @@ class SurveyResult(NamedTuple):
     surplus: list[SurplusFile]  # files that are here and belong on other nodes
 
 
-def survey(
+def scan_placement(
     repository: Repository, *, find_missing: bool = False
 ) -> Generator[SurveyResult, None, None]:
     """Yield the result of each step. Blocking; close the iterator, which holds a view.
