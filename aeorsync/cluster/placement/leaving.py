@@ -29,7 +29,7 @@ from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations
-from aeorsync.cluster.placement.survey import SurplusFile, all_files, scan_placement
+from aeorsync.cluster.placement.survey import SurplusFile, iter_replicated_files, scan_placement
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
@@ -477,7 +477,7 @@ class RemoteVerification:
             return True
         if self._node != node:
             self._node, self._verified = node, set()
-        steps = all_files(self._repository, map(bytes.fromhex, snapshot_roots))
+        steps = iter_replicated_files(self._repository, map(bytes.fromhex, snapshot_roots))
         try:
             while (found := await blocking.run(next, steps, None)) is not None:
                 files = [one for one in found if one.fingerprint not in self._verified]

@@ -58,7 +58,7 @@ def scan_placement(
             yield _classify(repository, entries, find_missing=find_missing)
 
 
-def all_files(
+def iter_replicated_files(
     repository: Repository, roots: Iterable[bytes]
 ) -> Generator[list[SurplusFile], None, None]:
     """Yield the local, fully replicated files of the current tree and of ``roots``.
