@@ -14,7 +14,7 @@ import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations, find_contents
-from aeorsync.cluster.placement.survey import SurplusFile, past_files
+from aeorsync.cluster.placement.survey import SurplusFile, iter_stored_old_versions
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
@@ -61,7 +61,7 @@ class HistoryHandover:
         await blocking.run(
             remove_surplus_versions, self._repository
         )  # the others may have done so already
-        steps, left = past_files(self._repository), set[bytes]()
+        steps, left = iter_stored_old_versions(self._repository), set[bytes]()
         try:
             while (files := await blocking.run(next, steps, None)) is not None:
                 for node in nodes:

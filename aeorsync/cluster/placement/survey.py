@@ -83,7 +83,7 @@ def iter_replicated_files(
             ]
 
 
-def past_files(repository: Repository) -> Generator[list[SurplusFile], None, None]:
+def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFile], None, None]:
     """Yield the complete deleted files and old versions of fully replicated paths.
 
     The caller must close the iterator.
