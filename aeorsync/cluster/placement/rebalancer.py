@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, StorageConfirmations
-from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, scan_placement
+from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, iter_missing_old_versions, scan_placement
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Availability
@@ -305,7 +305,7 @@ class HistoryFetcher:
         found: dict[Content, bytes] = {}
         if self._repository.store.disk_space.is_low:
             return []
-        with closing(lacking_past(self._repository)) as steps:
+        with closing(iter_missing_old_versions(self._repository)) as steps:
             for some in steps:
                 found.update(some)
                 if len(found) > _MAX_VERSIONS_PER_SCAN:

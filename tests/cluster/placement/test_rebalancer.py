@@ -10,7 +10,7 @@ from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement import rebalancer as fetching
 from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.cluster.placement.rebalancer import Rebalancer
-from aeorsync.cluster.placement.survey import lacking_past
+from aeorsync.cluster.placement.survey import iter_missing_old_versions
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
@@ -196,10 +196,10 @@ async def test_next_scan_finds_what_one_scan_left_out(
     it: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def one_by_one(repository: Repository) -> Iterator[dict[Content, bytes]]:
-        for some in lacking_past(repository):
+        for some in iter_missing_old_versions(repository):
             yield from ({content: key} for content, key in some.items())
 
-    monkeypatch.setattr(fetching, "lacking_past", one_by_one)
+    monkeypatch.setattr(fetching, "iter_missing_old_versions", one_by_one)
     monkeypatch.setattr(fetching, "_MAX_VERSIONS_PER_SCAN", 0)
     old = []
     for text in (b"the second film", b"the third film", b"the fourth film"):
