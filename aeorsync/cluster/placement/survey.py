@@ -55,7 +55,7 @@ def scan_placement(
     with repository.view() as view:
         roots = [view.head.root, view.head.graves, *retained_roots(repository)]
         for entries in _iter_entry_batches(repository, roots):
-            yield _classify(repository, entries, find_missing=find_missing)
+            yield _find_missing_and_surplus(repository, entries, find_missing=find_missing)
 
 
 def iter_replicated_files(
@@ -165,7 +165,7 @@ def _versions_with_chunks(data: bytes) -> list[Version]:
     return [v for v in decode_entry(data).versions if v.kind == Kind.FILE and v.content.size]
 
 
-def _classify(
+def _find_missing_and_surplus(
     repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, find_missing: bool
 ) -> SurveyResult:
     placement = repository.placement
