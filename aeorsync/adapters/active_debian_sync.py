@@ -34,7 +34,7 @@ from aeorsync.storage.records.sync_history import (
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 
 _PORTS: Final = {"http": 80, "https": 443}
-_ROWS: Final = 50
+_DEFAULT_HISTORY_ROWS: Final = 50
 _NO_SUMS: Final = CycleTotals()
 _background_cycles: Final[set[asyncio.Task[TriggerReport]]] = set()
 """Cycles that were triggered in the background."""
@@ -450,7 +450,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
         peer=await _requested_peer_id(call.node, query.text("node") or ""),
         direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,
         status=query.choice("status", (*STATUSES, ""), "") or None,
-        limit=min(query.integer("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
+        limit=min(query.integer("limit", 1, _DEFAULT_HISTORY_ROWS) or _DEFAULT_HISTORY_ROWS, MAX_LIMIT),
     )
     return json_response(ClusterEvents([_to_cluster_event(row, names) for row in rows]))
 
