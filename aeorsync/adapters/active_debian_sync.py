@@ -41,7 +41,7 @@ _background_cycles: Final[set[asyncio.Task[TriggerReport]]] = set()
 
 Handler = Callable[[Call], Awaitable[Response]]
 
-_CLUSTER: Final = "/api/console/cluster"
+_ROUTE_PREFIX: Final = "/api/console/cluster"
 _MAX_BODY: Final = 64 * 1024
 routes = Routes()
 
@@ -252,7 +252,7 @@ def _with_console_errors(handler: Handler) -> Handler:
 # Status
 
 
-@routes.add("GET", f"{_CLUSTER}/status")
+@routes.add("GET", f"{_ROUTE_PREFIX}/status")
 async def show_status(call: Call) -> Json[ClusterStatus]:
     """Return the status of this node and of the replication in progress."""
     node, peers = call.node, await peer_states(call.node)
@@ -294,7 +294,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
     )
 
 
-@routes.add("GET", f"{_CLUSTER}/stats")
+@routes.add("GET", f"{_ROUTE_PREFIX}/stats")
 async def show_stats(call: Call) -> Json[ClusterStats]:
     """Return replication totals."""
     peers = await peer_states(call.node)
@@ -315,7 +315,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
     return json_response(reply)
 
 
-@routes.add("GET", f"{_CLUSTER}/nodes")
+@routes.add("GET", f"{_ROUTE_PREFIX}/nodes")
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """List the peer connections, sorted by name."""
     sums = await blocking.run(call.node.sync_stats.history.totals)
@@ -361,7 +361,7 @@ def _status(peer: PeerState) -> str:
 # Actions
 
 
-@routes.add("POST", f"{_CLUSTER}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
+@routes.add("POST", f"{_ROUTE_PREFIX}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
 @_with_console_errors
 async def add_node(call: Call) -> Json[Outcome]:
     """Add a peer connection, or update the connection with that name."""
@@ -377,7 +377,7 @@ async def add_node(call: Call) -> Json[Outcome]:
     return json_response(Outcome("success", "Peer added successfully"))
 
 
-@routes.add("POST", f"{_CLUSTER}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
+@routes.add("POST", f"{_ROUTE_PREFIX}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
 @_with_console_errors
 async def remove_node(call: Call) -> Json[Outcome]:
     """Remove a peer connection."""
@@ -392,7 +392,7 @@ async def remove_node(call: Call) -> Json[Outcome]:
 
 @routes.add(
     "POST",
-    f"{_CLUSTER}/replicate",
+    f"{_ROUTE_PREFIX}/replicate",
     request=ReplicateRequest,
     errors=(NotFoundError,),
     may_be_empty=True,
@@ -412,7 +412,7 @@ async def replicate(call: Call) -> Json[Outcome]:
     return json_response(Outcome("success", "Replication started"))
 
 
-@routes.add("POST", f"{_CLUSTER}/stop")
+@routes.add("POST", f"{_ROUTE_PREFIX}/stop")
 @_with_console_errors
 async def stop(call: Call) -> Json[Outcome]:
     """Stop all replications in progress."""
@@ -426,7 +426,7 @@ async def stop(call: Call) -> Json[Outcome]:
 
 @routes.add(
     "GET",
-    f"{_CLUSTER}/history",
+    f"{_ROUTE_PREFIX}/history",
     errors=(NotFoundError,),
     parameters=(
         Parameter(
