@@ -266,12 +266,12 @@ async def show_status(call: Call) -> Json[ClusterStatus]:
         compression=kinds.pop() if len(kinds) == 1 else "mixed",
         bandwidth_limit=max(limits) if limits and all(limits) else 0,
         peers_count=len(peers),
-        replication=_replication(node, peers),
+        replication=_current_replication(node, peers),
     )
     return json_response(reply)
 
 
-def _replication(node: Node, peers: list[PeerState]) -> Replication:
+def _current_replication(node: Node, peers: list[PeerState]) -> Replication:
     running = next((peer for peer in peers if peer.progress is not None), None)
     if running is None or running.progress is None:
         return Replication()
