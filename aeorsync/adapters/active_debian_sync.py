@@ -303,7 +303,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
     speed = size * 1000 / took_ms if took_ms else 0.0
     reply = ClusterStats(
         total_nodes=len(peers),
-        online_nodes=sum(_status(peer) in {"online", "syncing"} for peer in peers),
+        online_nodes=sum(_peer_status_word(peer) in {"online", "syncing"} for peer in peers),
         total_replications=sum(one.cycles for one in sums),
         total_bytes_synced=size,
         total_files_synced=sum(one.files for one in sums),
@@ -326,7 +326,7 @@ async def list_nodes(call: Call) -> Json[ClusterNodes]:
 
 
 def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleTotals]) -> ClusterNode:
-    url, status = urlsplit(peer.address), _status(peer)
+    url, status = urlsplit(peer.address), _peer_status_word(peer)
     problem = peer.sync_status.last_error if peer.state == "active" else peer.reason
     pushed = sums.get((peer.node_id, "push"), _NO_SUMS)
     pulled = sums.get((peer.node_id, "pull"), _NO_SUMS)
@@ -348,7 +348,7 @@ def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleTotals
     )
 
 
-def _status(peer: PeerState) -> str:
+def _peer_status_word(peer: PeerState) -> str:
     if peer.progress is not None:
         return "syncing"
     if peer.state == "active":
