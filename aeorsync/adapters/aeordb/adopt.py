@@ -1,6 +1,6 @@
 """Creates versions from the changes on an AeorDB peer, which reports unversioned states.
 
-`adopt` runs in the writer thread and compares the reported state with the current entry, so it
+`adopt_reported_state` runs in the writer thread and compares the reported state with the current entry, so it
 accounts for concurrent local changes. Adopting a state is idempotent, because its version already
 exists the second time.
 """
@@ -47,7 +47,7 @@ class ReportedState:
 
 @dataclass(frozen=True, slots=True)
 class AdoptionResult:
-    """The result of `adopt`."""
+    """The result of `adopt_reported_state`."""
 
     # The peer's current state, with the versions it has seen, or None if the path is absent.
     peer_state: KnownState | None
@@ -55,7 +55,7 @@ class AdoptionResult:
     conflict: bool = False  # whether the new version is in conflict with another
 
 
-def adopt(draft: Draft, reported: ReportedState) -> AdoptionResult:
+def adopt_reported_state(draft: Draft, reported: ReportedState) -> AdoptionResult:
     """Create a version for a state that a peer reports, unless the version exists.
 
     Raises:

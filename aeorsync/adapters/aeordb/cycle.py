@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import ReportedState, adopt, assemble, mark_of
+from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble, mark_of
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
@@ -501,7 +501,7 @@ def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
 async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
     """Create versions for the new changes of a batch. Durable on return."""
     futures = [
-        (reported, context.repository.commit(partial(adopt, reported=reported)))
+        (reported, context.repository.commit(partial(adopt_reported_state, reported=reported)))
         for reported in part.new_changes
     ]
     for reported, future in futures:
