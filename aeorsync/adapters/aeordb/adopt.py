@@ -70,7 +70,7 @@ def adopt_reported_state(draft: Draft, reported: ReportedState) -> AdoptionResul
         return AdoptionResult(KnownState(reported.kind, reported.mark, seen))
     context = context_of_change(reported.previous, entry)
     _make_parents(draft, reported.path)
-    state = _state(draft, reported, entry, context)
+    state = _state_to_write(draft, reported, entry, context)
     version = draft.write(reported.path, state, context)
     draft.mark_possible_collision(reported.path)
     seen = union(version.vector, (version.dot,))
@@ -126,7 +126,7 @@ def _is_leaf(version: Version) -> bool:
     return not version.deleted and version.kind != Kind.DIRECTORY
 
 
-def _state(
+def _state_to_write(
     draft: Draft, reported: ReportedState, entry: Entry | None, context: Vector
 ) -> PathState:
     """Return the state to write; fields that AeorDB does not have keep their values."""
