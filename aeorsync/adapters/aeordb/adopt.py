@@ -97,7 +97,7 @@ def _adopt_deletion(draft: Draft, reported: ReportedState, entry: Entry | None) 
 
 def _known_context(reported: ReportedState, entry: Entry) -> Vector | None:
     """Return the reported state's context, if a local version equals or replaced it."""
-    equal = [version for version in entry.versions if _is_same(reported, version)]
+    equal = [version for version in entry.versions if _matches_version(reported, version)]
     if equal:
         return union(*(union(version.vector, (version.dot,)) for version in equal))
     had: Vector = () if reported.previous is None else reported.previous.context
@@ -112,7 +112,7 @@ def _known_context(reported: ReportedState, entry: Entry) -> Vector | None:
     return had if is_older else None
 
 
-def _is_same(reported: ReportedState, version: Version) -> bool:
+def _matches_version(reported: ReportedState, version: Version) -> bool:
     if version.deleted or version.kind != reported.kind:
         return False
     if reported.kind == Kind.SYMLINK:
