@@ -169,7 +169,7 @@ def _is_conflict(draft: Draft, path: TreePath) -> bool:
 # Files in AeorDB's chunking
 
 
-def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content:
+def assemble_content(repository: Repository, ids: Sequence[bytes], size: int) -> Content:
     """Read all chunks of a file and return its `Content`. Blocking.
 
     ``ids`` are in file order, and ``size`` is the size that the peer reports.

@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble, mark_of
+from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble_content, mark_of
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
@@ -490,7 +490,7 @@ def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
             proven.append(reported)
             continue
         try:
-            content = assemble(context.repository, file.ids, file.size)
+            content = assemble_content(context.repository, file.ids, file.size)
         except CorruptError as error:
             part.problems.append(_problem(reported.path, error))
         else:
