@@ -199,7 +199,7 @@ def assemble_content(repository: Repository, ids: Sequence[bytes], size: int) ->
     return Content(whole.digest(), size, depth, refs)
 
 
-def mark_of(repository: Repository, path: TreePath, version: Version) -> bytes:
+def aeordb_mark_of_version(repository: Repository, path: TreePath, version: Version) -> bytes:
     """Return the mark of a live file or symlink. Blocking; may read the whole file.
 
     Raises:

@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble_content, mark_of
+from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble_content, aeordb_mark_of_version
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
@@ -450,7 +450,7 @@ def _local_states(
             continue
         if reported.kind == Kind.FILE and version.content.size != size:
             continue
-        mark = mark_of(repository, reported.path, version)
+        mark = aeordb_mark_of_version(repository, reported.path, version)
         yield KnownState(version.kind, mark, union(version.vector, (version.dot,)))
 
 

@@ -34,7 +34,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import mark_of
+from aeorsync.adapters.aeordb.adopt import aeordb_mark_of_version
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, refuse_shared
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
@@ -302,7 +302,7 @@ class _PageFiller:
         if is_alone and observed is not None and covers(observed.context, version.dot):
             return None
         context = union(version.vector, (version.dot,))
-        return KnownState(version.kind, mark_of(self._repository, from_key(key), version), context)
+        return KnownState(version.kind, aeordb_mark_of_version(self._repository, from_key(key), version), context)
 
 
 # Identifying the sender of a request
