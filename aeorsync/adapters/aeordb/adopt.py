@@ -207,10 +207,10 @@ def aeordb_mark_of_version(repository: Repository, path: TreePath, version: Vers
     """
     if version.kind == Kind.SYMLINK:
         return link_mark(path, version.target)
-    return file_mark(_pieces(repository, version.content))
+    return file_mark(_aeordb_chunk_ids(repository, version.content))
 
 
-def _pieces(repository: Repository, content: Content) -> Iterator[bytes]:
+def _aeordb_chunk_ids(repository: Repository, content: Content) -> Iterator[bytes]:
     """Yield the chunk IDs that a file has in AeorDB's fixed-size chunking."""
     if content.size <= AEORDB_CHUNK_SIZE:
         pairs = [(name, size) for _, name, size in repository.references(content)]
