@@ -25,7 +25,7 @@ from aeorsync.storage.store.base import Store
 
 FILE_NAME: Final = "foreign.sqlite3"
 SCHEMA_VERSION: Final = 1
-_MAX_TURN: Final = 1 << 62
+_MAX_RESPONSE_NUMBER: Final = 1 << 62
 _SCHEMA: Final = """
 -- How far each peer was followed.
 CREATE TABLE peers (
@@ -246,7 +246,7 @@ class AeordbPeerBook:
             last_sent, _ = self._response_numbers(link)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
-            turn = min(turn, _MAX_TURN)
+            turn = min(turn, _MAX_RESPONSE_NUMBER)
             turns = (link, max(last_sent, turn), turn)
             database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             database.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
