@@ -63,7 +63,7 @@ CREATE TABLE turns (
 """
 
 
-def refuse_shared(store: Store) -> None:
+def reject_shared_store(store: Store) -> None:
     """Reject AeorDB peers on a shared store, whose other processes lack this database."""
     if store.is_shared:
         raise DeniedError(

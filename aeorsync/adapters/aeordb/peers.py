@@ -35,7 +35,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import aeordb_mark_of_version
-from aeorsync.adapters.aeordb.book import AeordbPeerBook, refuse_shared
+from aeorsync.adapters.aeordb.book import AeordbPeerBook, reject_shared_store
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.states import (
@@ -175,7 +175,7 @@ class AeordbPeers:
         if link.context.absence is not None:
             await link.context.absence.require_may_sync()
         link.versionless = peer = await identify_peer(remote)
-        refuse_shared(link.context.repository.store)
+        reject_shared_store(link.context.repository.store)
         if peer.node_id is not None:
             await link.record_node_id(peer.node_id)
         link.apply_event(ConnectionEvent.CONNECTED, "checking its health")
@@ -196,7 +196,7 @@ class AeordbPeers:
         request: VersionlessPullRequest,
     ) -> DiffReply | VersionlessPullRequest:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
-        refuse_shared(self._repository.store)
+        reject_shared_store(self._repository.store)
         since = request.since
         pullers = AeordbPullers(links, rights, self._book, PeerConnectionStore(self._repository))
         puller = await pullers.find(request)
