@@ -25,7 +25,7 @@ import uvloop
 from blake3 import blake3
 
 from aeorsync import __version__
-from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbPeerBook
+from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
 from aeorsync.api.console.links import first_link
@@ -346,8 +346,8 @@ async def _open_stats(folder: DataFolder, data: OpenedData, bus: Bus[Committed])
     return sync_stats
 
 
-def _open_aeordb_peer_book(folder: DataFolder) -> AeordbPeerBook:
+def _open_aeordb_peer_book(folder: DataFolder) -> AeordbStateStore:
     try:
-        return AeordbPeerBook(folder.path / FILE_NAME)
+        return AeordbStateStore(folder.path / FILE_NAME)
     except AeorError as error:
         raise StartupError(error.message, Exit.DATA_UNUSABLE) from error

@@ -1,6 +1,6 @@
 """What speaks with peers that tell no versions, for nodes of tests."""
 
-from aeorsync.adapters.aeordb.book import AeordbPeerBook
+from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
@@ -9,4 +9,4 @@ from tests.support.clock import FakeClock
 
 def versionless_peers(repository: Repository, wall: WallClock | None = None) -> AeordbPeers:
     """The adapter that `server` takes, with nothing stored."""
-    return AeordbPeers(repository, AeordbPeerBook(), bytes(32), wall or FakeClock())
+    return AeordbPeers(repository, AeordbStateStore(), bytes(32), wall or FakeClock())

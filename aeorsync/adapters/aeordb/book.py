@@ -92,7 +92,7 @@ class SentState(KnownState, frozen=True, array_like=True, gc=False, kw_only=True
     is_doubtful: bool  # whether the peer may have applied that response only in part
 
 
-class AeordbPeerBook:
+class AeordbStateStore:
     """The stored states of all AeorDB peers. ``link`` is the ID of a peer connection."""
 
     def __init__(self, path: Path | None = None) -> None:

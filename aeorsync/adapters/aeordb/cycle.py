@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble_content, aeordb_mark_of_version
-from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, SentState
+from aeorsync.adapters.aeordb.book import AeordbStateStore, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
     GONE,
@@ -75,7 +75,7 @@ class AeordbContext:
     """The context of one cycle with an AeorDB node. Belongs to one task."""
 
     repository: Repository
-    state_store: AeordbPeerBook
+    state_store: AeordbStateStore
     remote: AeordbRemote
     link: PeerConnectionRecord
     node: str  # the peer's node id, as text; another id means another database

@@ -35,7 +35,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import aeordb_mark_of_version
-from aeorsync.adapters.aeordb.book import AeordbPeerBook, reject_shared_store
+from aeorsync.adapters.aeordb.book import AeordbStateStore, reject_shared_store
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.states import (
@@ -96,7 +96,7 @@ _log = get_logger(__name__)
 class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
-    def __init__(self, link: PeerConnection, peer: AeordbPeer, book: AeordbPeerBook) -> None:
+    def __init__(self, link: PeerConnection, peer: AeordbPeer, book: AeordbStateStore) -> None:
         """Start a session with a peer from `identify_peer`. ``book`` holds its states."""
         self._link = link
         self._peer = peer
@@ -155,7 +155,7 @@ class AeordbPeers:
     """The AeorDB nodes that this node connects to, or that pull from it."""
 
     def __init__(
-        self, repository: Repository, book: AeordbPeerBook, secret: bytes, wall: WallClock
+        self, repository: Repository, book: AeordbStateStore, secret: bytes, wall: WallClock
     ) -> None:
         """Sync the files of ``repository``. ``secret`` is `Node.seal_secret`."""
         self._repository = repository
@@ -263,7 +263,7 @@ class _PageFiller:
     """Adds paths to a page if the peer's state differs from the local state."""
 
     def __init__(
-        self, repository: Repository, book: AeordbPeerBook, link: int, page: DiffPage
+        self, repository: Repository, book: AeordbStateStore, link: int, page: DiffPage
     ) -> None:
         self._repository = repository
         self._book = book
@@ -328,7 +328,7 @@ class AeordbPullers:
 
     links: Mapping[int, PeerConnection]
     rights: WriteRights
-    state_store: AeordbPeerBook
+    state_store: AeordbStateStore
     connection_store: PeerConnectionStore
 
     async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
@@ -385,7 +385,7 @@ async def _pull_first(link: PeerConnection) -> bool:
 
 
 def _possible_aeordb_peers(
-    records: Sequence[PeerConnectionRecord], book: AeordbPeerBook, links_book: PeerConnectionStore
+    records: Sequence[PeerConnectionRecord], book: AeordbStateStore, links_book: PeerConnectionStore
 ) -> list[PeerConnectionRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
 

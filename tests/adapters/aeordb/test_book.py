@@ -4,16 +4,16 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.adapters.aeordb.book import AeordbPeerBook
+from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.errors import CorruptError, UnavailableError
 
 
 def test_only_a_damaged_file_is_said_to_be_removable(tmp_path: Path) -> None:
     file = tmp_path / "book"
-    AeordbPeerBook(file).close()
+    AeordbStateStore(file).close()
     (tmp_path / "book-wal").mkdir()  # it cannot be written, as on a full disk
     with pytest.raises(UnavailableError, match="keep the file"):
-        AeordbPeerBook(file)
+        AeordbStateStore(file)
     (tmp_path / "other").write_bytes(b"damaged" * 1000)
     with pytest.raises(CorruptError, match="may be removed"):
-        AeordbPeerBook(tmp_path / "other")
+        AeordbStateStore(tmp_path / "other")

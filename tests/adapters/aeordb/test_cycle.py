@@ -12,7 +12,7 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.adapters.aeordb.book import AeordbPeerBook
+from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.cycle import DEFER_MS, AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.remote import AeordbDiff
@@ -39,7 +39,7 @@ class World:
     def __init__(self) -> None:
         self.ours = memory_repository()
         self.theirs = AeorDB()
-        self.book = AeordbPeerBook()
+        self.book = AeordbStateStore()
         self.cursor: str | None = None
         self.now = 0
         self.written = 0
@@ -124,7 +124,7 @@ DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick",
 def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None:
     world = World()
     with patch.object(
-        AeordbPeerBook, "delete_peer", autospec=True, side_effect=AeordbPeerBook.delete_peer
+        AeordbStateStore, "delete_peer", autospec=True, side_effect=AeordbStateStore.delete_peer
     ) as lost:
         for what, path in deeds:
             world.do(what, path)
@@ -293,7 +293,7 @@ def test_token_from_before_a_peer_state_reset_deletes_nothing(*, is_file_lost: b
     world.do("put here", "/a")
     world.settle()
     if is_file_lost:
-        world.book = AeordbPeerBook()
+        world.book = AeordbStateStore()
     else:
         world.do("delete there", "/a")
         world.do("collect", "")

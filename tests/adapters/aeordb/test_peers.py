@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
-from aeorsync.adapters.aeordb.book import AeordbPeerBook
+from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.cluster.links.status import PeerPresence
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
@@ -32,7 +32,7 @@ def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
         presence = PeerPresence(DetectorSettings(), lambda: told.append(presence.state))
         site = SimpleNamespace(wall=None, sync_interval_s=INTERVAL_S)
         link = SimpleNamespace(context=site, status=SimpleNamespace(), presence=presence)
-        session = AeordbSession(link, _Healthy(), AeordbPeerBook())  # type: ignore[arg-type]
+        session = AeordbSession(link, _Healthy(), AeordbStateStore())  # type: ignore[arg-type]
 
         async def pass_by(seconds: int) -> None:
             for _ in range(seconds):
