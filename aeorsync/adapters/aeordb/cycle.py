@@ -56,7 +56,7 @@ from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
 
 MAX_BATCH_PATHS: Final = 500
 """The maximum number of paths in a batch."""
-PART_BYTES: Final = 1024 * MIB
+MAX_BATCH_FILE_BYTES: Final = 1024 * MIB
 """The maximum total file size of a batch, unless a single file is larger."""
 _MAX_ROOT: Final = 4096
 _MAX_SHOWN: Final = 4096
@@ -144,7 +144,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in split_into_batches(
-        ((one, _size(one)) for one in change), PART_BYTES, MAX_BATCH_PATHS
+        ((one, _size(one)) for one in change), MAX_BATCH_FILE_BYTES, MAX_BATCH_PATHS
     ):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
