@@ -59,7 +59,7 @@ MAX_BATCH_PATHS: Final = 500
 MAX_BATCH_FILE_BYTES: Final = 1024 * MIB
 """The maximum total file size of a batch, unless a single file is larger."""
 _MAX_ROOT: Final = 4096
-_MAX_SHOWN: Final = 4096
+_MAX_REPORTED_PATH: Final = 4096
 _SPECIAL: Final = re.compile(r"[*?\[\]{}!\\]")
 
 
@@ -262,7 +262,7 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
             continue
         if change.path in found:
             problems.append(
-                Problem(redact(change.path[:_MAX_SHOWN]), "the peer listed the path twice")
+                Problem(redact(change.path[:_MAX_REPORTED_PATH]), "the peer listed the path twice")
             )
         else:
             found[change.path] = change
@@ -623,4 +623,4 @@ def _with_problems(report: CycleReport, problems: Sequence[Problem]) -> CycleRep
 
 def _problem(path: str, error: AeorError) -> Problem:
     """Return the problem that explains why a path was not applied."""
-    return Problem(redact(path[:_MAX_SHOWN]), error.message)
+    return Problem(redact(path[:_MAX_REPORTED_PATH]), error.message)
