@@ -60,7 +60,7 @@ MAX_BATCH_FILE_BYTES: Final = 1024 * MIB
 """The maximum total file size of a batch, unless a single file is larger."""
 _MAX_ROOT: Final = 4096
 _MAX_REPORTED_PATH: Final = 4096
-_SPECIAL: Final = re.compile(r"[*?\[\]{}!\\]")
+_GLOB_SPECIAL_CHARACTERS: Final = re.compile(r"[*?\[\]{}!\\]")
 
 
 DEFER_MS: Final = 90_000
@@ -298,7 +298,7 @@ async def _is_listing(
     if sample is None:
         return False
     path = from_key(sample)
-    there = await context.remote.diff(None, current, [_SPECIAL.sub(r"\\\g<0>", path)])
+    there = await context.remote.diff(None, current, [_GLOB_SPECIAL_CHARACTERS.sub(r"\\\g<0>", path)])
     return path not in _added_paths(there)
 
 
