@@ -103,7 +103,7 @@ class AeordbChange:
 
 
 @dataclass(frozen=True, slots=True)
-class _File:
+class _FileChunks:
     ids: list[bytes]
     size: int
 
@@ -118,7 +118,7 @@ class AeordbBatch:
         default_factory=list
     )  # changes that clients made on the peer
     # The chunks of the files in `new_changes`, by key.
-    ids: dict[bytes, "_File"] = field(default_factory=dict)
+    ids: dict[bytes, "_FileChunks"] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
     changed: int = 0  # number of versions made here
     conflicts: int = 0  # number of paths that are now in conflict
@@ -396,7 +396,7 @@ def _classify_change(
 
 def _read(
     path: TreePath, change: AeordbChange, observed: KnownState | None
-) -> tuple[ReportedState, _File | None]:
+) -> tuple[ReportedState, _FileChunks | None]:
     """Validate a change. Return its state, and its chunks if it is a file."""
     item = change.item
     if isinstance(item, AeordbFile):
@@ -434,10 +434,10 @@ def _is_deferred(context: AeordbContext, key: bytes, sent: Sequence[SentState]) 
     return is_young
 
 
-def _read_file(item: AeordbFile) -> _File:
+def _read_file(item: AeordbFile) -> _FileChunks:
     if item.size > MAX_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes, or in too many chunks")
-    return _File([parse_hash(text) for text in item.chunk_hashes], item.size)
+    return _FileChunks([parse_hash(text) for text in item.chunk_hashes], item.size)
 
 
 def _local_states(
@@ -528,7 +528,7 @@ def _drop_oversized(
     """Report files that exceed the free disk space as problems, and skip them."""
     spare = repository.store.disk_space.available_bytes()
 
-    def why(_: ReportedState, file: _File) -> str | None:
+    def why(_: ReportedState, file: _FileChunks) -> str | None:
         nonlocal spare
         need = sum(sizes[name] for name in missing.intersection(file.ids))
         if need > spare:
@@ -548,7 +548,7 @@ def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
         repository.receive_chunks([compress_chunk(name, data) for name, data in chunks.items()])
 
 
-def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:
+def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _FileChunks], str | None]) -> None:
     kept: list[ReportedState] = []
     for reported in part.new_changes:
         file = part.ids.get(to_key(reported.path))
@@ -560,7 +560,7 @@ def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str
     part.new_changes = kept
 
 
-def _estimated_chunk_size(file: _File) -> int:
+def _estimated_chunk_size(file: _FileChunks) -> int:
     return min(MAX_CHUNK, file.size // max(1, len(file.ids)) + 1)
 
 
