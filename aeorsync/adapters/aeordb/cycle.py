@@ -380,7 +380,7 @@ def _classify_change(
         elif not _is_deferred(context, key, sent):
             part.new_changes.append(ReportedState(path, GONE, previous=observed))
         return
-    reported, file = _read(path, change, observed)
+    reported, file = _to_reported_state(path, change, observed)
     size = 0 if file is None else file.size
     ours = _local_states(context.repository, view, reported, size)
     known = find_state_context(reported.mark, observed, [*sent, *ours])
@@ -394,7 +394,7 @@ def _classify_change(
         part.ids[key] = file
 
 
-def _read(
+def _to_reported_state(
     path: TreePath, change: AeordbChange, observed: KnownState | None
 ) -> tuple[ReportedState, _FileChunks | None]:
     """Validate a change. Return its state, and its chunks if it is a file."""
