@@ -373,7 +373,7 @@ def _classify_change(
         AeorError: The change is invalid.
     """
     key, path, change = what
-    observed = _last_had(context, observed, sent)
+    observed = _last_certain_state(context, observed, sent)
     if change.kind is None:
         if observed is None or find_state_context(GONE, observed, sent) is not None:
             part.seen[key] = None
@@ -411,7 +411,7 @@ def _to_reported_state(
     return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, previous=observed), None
 
 
-def _last_had(
+def _last_certain_state(
     context: AeordbContext, observed: KnownState | None, sent: Sequence[SentState]
 ) -> KnownState | None:
     """Return the last state that the peer certainly had."""
