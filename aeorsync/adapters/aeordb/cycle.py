@@ -400,7 +400,7 @@ def _to_reported_state(
     """Validate a change. Return its state, and its chunks if it is a file."""
     item = change.item
     if isinstance(item, AeordbFile):
-        file = _read_file(item)
+        file = _to_file_chunks(item)
         kind = (item.content_type or "")[:MAX_CONTENT_TYPE]
         shown = kind if kind.isprintable() else ""
         mark = file_mark(file.ids)
@@ -434,7 +434,7 @@ def _is_deferred(context: AeordbContext, key: bytes, sent: Sequence[SentState]) 
     return is_young
 
 
-def _read_file(item: AeordbFile) -> _FileChunks:
+def _to_file_chunks(item: AeordbFile) -> _FileChunks:
     if item.size > MAX_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes, or in too many chunks")
     return _FileChunks([parse_hash(text) for text in item.chunk_hashes], item.size)
