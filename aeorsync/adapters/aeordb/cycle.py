@@ -144,7 +144,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in split_into_batches(
-        ((one, _size(one)) for one in change), MAX_BATCH_FILE_BYTES, MAX_BATCH_PATHS
+        ((one, _file_size(one)) for one in change), MAX_BATCH_FILE_BYTES, MAX_BATCH_PATHS
     ):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
@@ -608,7 +608,7 @@ def _record_listed_paths(
     context.state_store.record_listed_keys(context.link.id, keys, listing)
 
 
-def _size(change: AeordbChange) -> int:
+def _file_size(change: AeordbChange) -> int:
     return change.item.size if isinstance(change.item, AeordbFile) else 0
 
 
