@@ -335,7 +335,7 @@ def make_batch(
         try:
             path = _parse_path(change.path)
         except AeorError as error:
-            part.problems.append(_problem(change.path, error))
+            part.problems.append(_to_problem(change.path, error))
             continue
         if wanted.passes(path):
             keyed[to_key(path)] = (change, path)
@@ -348,7 +348,7 @@ def make_batch(
                     context, view, part, (key, path, change), observed.get(key), sent.get(key, [])
                 )
             except AeorError as error:
-                part.problems.append(_problem(change.path, error))
+                part.problems.append(_to_problem(change.path, error))
     return part
 
 
@@ -492,7 +492,7 @@ def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
         try:
             content = assemble_content(context.repository, file.ids, file.size)
         except CorruptError as error:
-            part.problems.append(_problem(reported.path, error))
+            part.problems.append(_to_problem(reported.path, error))
         else:
             proven.append(replace(reported, content=content))
     part.new_changes = proven
@@ -510,7 +510,7 @@ async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
         except AeorError as error:
             if error.status >= 500:  # noqa: PLR2004 - an error of the disk, not of this path
                 raise
-            part.problems.append(_problem(reported.path, error))
+            part.problems.append(_to_problem(reported.path, error))
             continue
         part.seen[to_key(reported.path)] = adopted.peer_state
         part.changed += adopted.changed
@@ -621,6 +621,6 @@ def _with_problems(report: CycleReport, problems: Sequence[Problem]) -> CycleRep
     )
 
 
-def _problem(path: str, error: AeorError) -> Problem:
+def _to_problem(path: str, error: AeorError) -> Problem:
     """Return the problem that explains why a path was not applied."""
     return Problem(redact(path[:_MAX_REPORTED_PATH]), error.message)
