@@ -224,7 +224,7 @@ class AeordbPeers:
             since = None
         with repository.view() as view:
             head = view.head
-            cursor = _cursor(repository, head, since)
+            cursor = _resume_cursor(repository, head, since)
             page = DiffPage(
                 repository, self._secret, exact=False, bounds_chunks=True, target=absolute_target
             )
@@ -252,7 +252,7 @@ def _cursor_in_token(since: str | None) -> str | None:
     return since if token is None else token.since
 
 
-def _cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
+def _resume_cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
     token = parse_hex(_cursor_in_token(since) or "")
     if token is not None and can_resume_from(token, head, repository):
         return token
