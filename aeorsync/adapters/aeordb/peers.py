@@ -198,7 +198,7 @@ class AeordbPeers:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         reject_shared_store(self._repository.store)
         since = request.since
-        pullers = AeordbPullers(links, rights, self._book, PeerConnectionStore(self._repository))
+        pullers = AeordbPullerResolver(links, rights, self._book, PeerConnectionStore(self._repository))
         puller = await pullers.find(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.scope)
         if not puller.is_ready:
@@ -323,7 +323,7 @@ class AeordbPuller:
 
 
 @dataclass(frozen=True, slots=True)
-class AeordbPullers:
+class AeordbPullerResolver:
     """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop."""
 
     links: Mapping[int, PeerConnection]
