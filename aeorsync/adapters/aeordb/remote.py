@@ -34,7 +34,7 @@ _DATE_MS: Final = 1000
 
 T = TypeVar("T")
 
-PROBE_S: Final = 10.0
+PROBE_TIMEOUT_S: Final = 10.0
 DIFF_S: Final = 900.0
 """The timeout of a diff request. An AeorDB node walks both trees before it responds."""
 CHUNKS_S: Final = 600.0
@@ -132,7 +132,7 @@ class AeordbRemote:
 
     async def look(self) -> HealthProbe:
         """Request the node's health, and read the date of the response."""
-        body, date = await self._connection.look("/system/health", deadline_s=PROBE_S)
+        body, date = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
         return HealthProbe(
             self._parse(body, AeordbHealth), None if date is None else _millis(date)
         )
