@@ -35,7 +35,7 @@ _DATE_MS: Final = 1000
 T = TypeVar("T")
 
 PROBE_TIMEOUT_S: Final = 10.0
-DIFF_S: Final = 900.0
+DIFF_TIMEOUT_S: Final = 900.0
 """The timeout of a diff request. An AeorDB node walks both trees before it responds."""
 CHUNKS_S: Final = 600.0
 MAX_LISTING: Final = 512 * MIB
@@ -145,7 +145,7 @@ class AeordbRemote:
         ``current`` is this node's own root, which the protocol requires. ``paths`` are globs.
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
-        response = await self._post_and_read("/sync/diff", body, MAX_LISTING, DIFF_S)
+        response = await self._post_and_read("/sync/diff", body, MAX_LISTING, DIFF_TIMEOUT_S)
         return self._parse(response, AeordbDiff)
 
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
