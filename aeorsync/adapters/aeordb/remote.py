@@ -37,7 +37,7 @@ T = TypeVar("T")
 PROBE_TIMEOUT_S: Final = 10.0
 DIFF_TIMEOUT_S: Final = 900.0
 """The timeout of a diff request. An AeorDB node walks both trees before it responds."""
-CHUNKS_S: Final = 600.0
+CHUNKS_TIMEOUT_S: Final = 600.0
 MAX_LISTING: Final = 512 * MIB
 """Bytes of JSON in one list of changes."""
 MAX_BATCH: Final = 64 * MIB
@@ -152,7 +152,7 @@ class AeordbRemote:
         """Fetch chunks without verifying them. Chunks that the node lacks are omitted."""
         wanted = {name.hex(): name for name in ids}
         body = msgspec.json.encode(_ChunksRequest(list(wanted)))
-        response = await self._post_and_read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
+        response = await self._post_and_read("/sync/chunks", body, MAX_BATCH, CHUNKS_TIMEOUT_S)
         reply = self._parse(response, _ChunksReply)
         return {wanted[one.hash]: one.data for one in reply.chunks if one.hash in wanted}
 
