@@ -134,7 +134,7 @@ class AeordbRemote:
         """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
         return HealthProbe(
-            self._parse(body, AeordbHealth), None if date is None else _millis(date)
+            self._parse(body, AeordbHealth), None if date is None else _http_date_to_ms(date)
         )
 
     async def diff(
@@ -222,7 +222,7 @@ async def identify_peer(remote: PeerClient) -> AeordbPeer:
     return AeordbPeer(calls, str(node), node if is_valid_id(node) else None)
 
 
-def _millis(date: str) -> int | None:
+def _http_date_to_ms(date: str) -> int | None:
     try:
         return int(parsedate_to_datetime(date).timestamp() * 1000)
     except (ValueError, OverflowError):

@@ -842,7 +842,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "dates",
-        latin(remote_foreign._millis),
+        latin(remote_foreign._http_date_to_ms),
         lines(
             "Sat, 21 Nov 2026 18:00:00 GMT", "Sat, 21 Nov 0001 18:00:00 -2359", "1 Jan 99999 0:0:0"
         ),
