@@ -145,7 +145,7 @@ async def make(call: Call) -> Json[ShareLink]:
 async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, in AeorDB's format."""
     path = paths.parse(Query.from_call(call).text("path") or "")
-    found = await blocking.run(_links_to, call.node, call.caller, path)
+    found = await blocking.run(_active_links, call.node, call.caller, path)
     visible = (record for record in found if not is_link_path_hidden(record, call.caller.access))
     links = [_to_share_link(call.node, link_base_url(call), record) for record in visible]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
@@ -162,7 +162,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
 async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     """Revoke a public link. If no link has this ID, delete the file at this path."""
     name = call.request.scope["path_params"]["key_id"]
-    links = await blocking.run(_links_to, call.node, call.caller, None)
+    links = await blocking.run(_active_links, call.node, call.caller, None)
     found = [record for record in links if str(record.key_id) == name.lower()]
     if not found:
         scope = {**call.request.scope, "path_prefix": _FILES}
@@ -174,7 +174,7 @@ async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     )
 
 
-def _links_to(node: Node, caller: Caller, path: TreePath | None) -> list[KeyRecord]:
+def _active_links(node: Node, caller: Caller, path: TreePath | None) -> list[KeyRecord]:
     """Return a caller's active links, to one path or to all paths. Blocking."""
     now = node.wall.now_ms()
     return [
