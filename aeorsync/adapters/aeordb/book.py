@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.states import GONE, KnownState
+from aeorsync.adapters.aeordb.states import ABSENT_MARK, KnownState
 from aeorsync.core.versions import Vector
 from aeorsync.errors import CorruptError, DeniedError, UnavailableError
 from aeorsync.storage.store.base import Store
@@ -182,7 +182,7 @@ class AeordbStateStore:
                         "INSERT OR REPLACE INTO had VALUES (?, ?, ?, ?, ?, ?)",
                         (link, key, had.kind, had.mark, _pack(had.context), listing),
                     )
-                mark = GONE if had is None else had.mark
+                mark = ABSENT_MARK if had is None else had.mark
                 database.execute(
                     "DELETE FROM given WHERE link = ?1 AND key = ?2 AND turn <= (SELECT max(turn)"
                     " FROM given WHERE link = ?1 AND key = ?2 AND mark = ?3)",

@@ -28,7 +28,7 @@ from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, 
 from aeorsync.adapters.aeordb.book import AeordbStateStore, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
-    GONE,
+    ABSENT_MARK,
     KnownState,
     file_mark,
     find_state_context,
@@ -375,10 +375,10 @@ def _classify_change(
     key, path, change = what
     observed = _last_certain_state(context, observed, sent)
     if change.kind is None:
-        if observed is None or find_state_context(GONE, observed, sent) is not None:
+        if observed is None or find_state_context(ABSENT_MARK, observed, sent) is not None:
             part.seen[key] = None
         elif not _is_deferred(context, key, sent):
-            part.new_changes.append(ReportedState(path, GONE, previous=observed))
+            part.new_changes.append(ReportedState(path, ABSENT_MARK, previous=observed))
         return
     reported, file = _to_reported_state(path, change, observed)
     size = 0 if file is None else file.size

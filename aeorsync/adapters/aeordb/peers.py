@@ -39,7 +39,7 @@ from aeorsync.adapters.aeordb.book import AeordbStateStore, reject_shared_store
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.states import (
-    GONE,
+    ABSENT_MARK,
     PRIVATE,
     KnownState,
     absolute_target,
@@ -279,7 +279,7 @@ class _PageFiller:
             return
         observed = self._book.observed_states(self._link, [key]).get(key)
         state = self._state_to_send(key, entry, observed)
-        if state is None or state.mark == (GONE if observed is None else observed.mark):
+        if state is None or state.mark == (ABSENT_MARK if observed is None else observed.mark):
             self._in_sync.append(key)
             return
         self._sent[key] = state
@@ -294,10 +294,10 @@ class _PageFiller:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
         visible = None if entry is None else visible_versions(entry)
         if entry is None or visible is None or not visible.is_live:
-            return KnownState(0, GONE, () if entry is None else entry.context)
+            return KnownState(0, ABSENT_MARK, () if entry is None else entry.context)
         version = visible.winner
         if version.kind == Kind.DIRECTORY:
-            return KnownState(0, GONE, entry.context)
+            return KnownState(0, ABSENT_MARK, entry.context)
         is_alone = len(entry.versions) == 1
         if is_alone and observed is not None and covers(observed.context, version.dot):
             return None

@@ -33,7 +33,7 @@ from aeorsync.core.versions import Entry, Vector
 
 AEORDB_CHUNK_SIZE: Final = 262_144
 """AeorDB's chunk size, in bytes."""
-GONE: Final = b""
+ABSENT_MARK: Final = b""
 """The mark of a path at which nothing exists."""
 
 _FIRST_NAMES: Final = frozenset({".aeordb-system", ".aeordb-config", ".aeordb-conflicts"})
@@ -108,7 +108,7 @@ def find_state_context(
     ``had`` is the peer's last observed state. ``known`` holds the local versions and the states
     sent to the peer since.
     """
-    if (GONE if had is None else had.mark) == mark:
+    if (ABSENT_MARK if had is None else had.mark) == mark:
         return () if had is None else had.context
     found = [state.context for state in known if state.mark == mark]
     if not found:
