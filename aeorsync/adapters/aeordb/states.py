@@ -37,10 +37,10 @@ ABSENT_MARK: Final = b""
 """The mark of a path at which nothing exists."""
 
 _INTERNAL_TOP_LEVEL_NAMES: Final = frozenset({".aeordb-system", ".aeordb-config", ".aeordb-conflicts"})
-_NAMES: Final = frozenset({".aeordb-indexes", ".aeordb-logs", ".aeordb-permissions"})
+_INTERNAL_NAMES: Final = frozenset({".aeordb-indexes", ".aeordb-logs", ".aeordb-permissions"})
 PRIVATE: Final = Globs.parse(
     [f"/{name}{below}" for name in _INTERNAL_TOP_LEVEL_NAMES for below in ("", "/**")]
-    + [f"/**/{name}{below}" for name in _NAMES for below in ("", "/**")]
+    + [f"/**/{name}{below}" for name in _INTERNAL_NAMES for below in ("", "/**")]
 )
 """The paths of `is_private`, for a filter."""
 _TAG: Final = b"aeorsync peer 1\0"
@@ -97,7 +97,7 @@ def absolute_target(path: TreePath, target: str) -> str:
 def is_private(path: str) -> bool:
     """Whether a path holds an AeorDB node's own data, which is never replicated."""
     names = path.strip("/").split("/")
-    return names[0] in _INTERNAL_TOP_LEVEL_NAMES or not _NAMES.isdisjoint(names)
+    return names[0] in _INTERNAL_TOP_LEVEL_NAMES or not _INTERNAL_NAMES.isdisjoint(names)
 
 
 def find_state_context(
