@@ -40,7 +40,7 @@ from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.states import (
     ABSENT_MARK,
-    PRIVATE,
+    INTERNAL_PATHS,
     KnownState,
     absolute_target,
     format_token,
@@ -206,7 +206,7 @@ class AeordbPeers:
             root = since or format_token(0, 0, initial_cursor(self._repository, head))
             return DiffReply(root_hash=root, changes=Changes())
         if puller.link is None:
-            wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
+            wanted = msgspec.structs.replace(reader_filter.wanted, excluded=INTERNAL_PATHS)
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)

@@ -38,7 +38,7 @@ ABSENT_MARK: Final = b""
 
 _INTERNAL_TOP_LEVEL_NAMES: Final = frozenset({".aeordb-system", ".aeordb-config", ".aeordb-conflicts"})
 _INTERNAL_NAMES: Final = frozenset({".aeordb-indexes", ".aeordb-logs", ".aeordb-permissions"})
-PRIVATE: Final = Globs.parse(
+INTERNAL_PATHS: Final = Globs.parse(
     [f"/{name}{below}" for name in _INTERNAL_TOP_LEVEL_NAMES for below in ("", "/**")]
     + [f"/**/{name}{below}" for name in _INTERNAL_NAMES for below in ("", "/**")]
 )
