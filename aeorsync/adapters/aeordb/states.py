@@ -45,7 +45,7 @@ INTERNAL_PATHS: Final = Globs.parse(
 """The paths of `is_private`, for a filter."""
 _TAG: Final = b"aeorsync peer 1\0"
 _MARKED_TAG: Final = b"aeorsync peer 2\0"
-_FIXED: Final = struct.Struct(">QQ")
+_TOKEN_NUMBERS: Final = struct.Struct(">QQ")
 _MARK_DIGITS: Final = 16
 
 
@@ -156,13 +156,13 @@ def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
 def format_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
     """Encode a peer connection ID, response number and cursor as a hex token."""
     tag = _MARKED_TAG if given else _TAG
-    return (tag + _FIXED.pack(link, turn)).hex() + given + format_hex(cursor)
+    return (tag + _TOKEN_NUMBERS.pack(link, turn)).hex() + given + format_hex(cursor)
 
 
 def parse_token(text: str) -> Token | None:
     """Decode a token from `format_token`, or return None for any other text."""
     head = 2 * len(_TAG)
-    rest, given = text[head + 2 * _FIXED.size :], ""
+    rest, given = text[head + 2 * _TOKEN_NUMBERS.size :], ""
     if text.startswith(_MARKED_TAG.hex()):
         given, rest = rest[:_MARK_DIGITS], rest[_MARK_DIGITS:]
     elif not text.startswith(_TAG.hex()):
@@ -170,7 +170,7 @@ def parse_token(text: str) -> Token | None:
     if parse_hex(rest) is None:
         return None
     try:
-        link, turn = _FIXED.unpack(bytes.fromhex(text[head : head + 2 * _FIXED.size]))
+        link, turn = _TOKEN_NUMBERS.unpack(bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size]))
     except ValueError:
         return None
     return Token(link, min(turn, (1 << 63) - 1), rest, given)
