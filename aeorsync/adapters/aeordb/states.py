@@ -57,7 +57,7 @@ class KnownState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     context: Vector  # the versions that a client has seen when it changes this state on the peer
 
 
-class Token(NamedTuple):
+class PullToken(NamedTuple):
     """The token that an AeorDB node receives as a root and returns in its next request."""
 
     link: int  # ID of the peer connection
@@ -159,7 +159,7 @@ def format_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
     return (tag + _TOKEN_NUMBERS.pack(link, turn)).hex() + given + format_hex(cursor)
 
 
-def parse_token(text: str) -> Token | None:
+def parse_token(text: str) -> PullToken | None:
     """Decode a token from `format_token`, or return None for any other text."""
     head = 2 * len(_TAG)
     rest, given = text[head + 2 * _TOKEN_NUMBERS.size :], ""
@@ -173,4 +173,4 @@ def parse_token(text: str) -> Token | None:
         link, turn = _TOKEN_NUMBERS.unpack(bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size]))
     except ValueError:
         return None
-    return Token(link, min(turn, (1 << 63) - 1), rest, given)
+    return PullToken(link, min(turn, (1 << 63) - 1), rest, given)
