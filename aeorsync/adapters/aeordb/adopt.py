@@ -15,7 +15,7 @@ from aeorsync.adapters.aeordb.states import (
     context_of_change,
     cut,
     file_mark,
-    link_mark,
+    symlink_mark,
     union,
 )
 from aeorsync.core import modes
@@ -206,7 +206,7 @@ def aeordb_mark_of_version(repository: Repository, path: TreePath, version: Vers
         CorruptError: It cannot be read.
     """
     if version.kind == Kind.SYMLINK:
-        return link_mark(path, version.target)
+        return symlink_mark(path, version.target)
     return file_mark(_aeordb_chunk_ids(repository, version.content))
 
 

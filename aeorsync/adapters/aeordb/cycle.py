@@ -33,7 +33,7 @@ from aeorsync.adapters.aeordb.states import (
     file_mark,
     find_state_context,
     is_private,
-    link_mark,
+    symlink_mark,
     union,
 )
 from aeorsync.cluster.peers.records import PeerConnectionRecord
@@ -408,7 +408,7 @@ def _to_reported_state(
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
         raise BadRequestError("the target of the symlink is empty, too long or not printable")
-    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, previous=observed), None
+    return ReportedState(path, symlink_mark(path, target), Kind.SYMLINK, target=target, previous=observed), None
 
 
 def _last_certain_state(

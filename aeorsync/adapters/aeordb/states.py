@@ -75,7 +75,7 @@ def file_mark(ids: Iterable[bytes]) -> bytes:
     return whole.digest()
 
 
-def link_mark(path: TreePath, target: str) -> bytes:
+def symlink_mark(path: TreePath, target: str) -> bytes:
     """Return the mark of a symlink."""
     return blake3(b"aeordb link\0" + absolute_target(path, target).encode()).digest()
 

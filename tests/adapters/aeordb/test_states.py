@@ -14,7 +14,7 @@ from aeorsync.adapters.aeordb.states import (
     find_state_context,
     format_token,
     is_private,
-    link_mark,
+    symlink_mark,
     parse_token,
     union,
 )
@@ -100,7 +100,7 @@ def test_relative_symlink_and_its_absolute_form_have_the_same_mark() -> None:
     path = TreePath("/d/link")
     assert absolute_target(path, "../a/./b") == "/a/b"
     assert absolute_target(path, "../../../out") == "/out"
-    assert link_mark(path, "x") == link_mark(path, "/d/x") != link_mark(path, "/x")
+    assert symlink_mark(path, "x") == symlink_mark(path, "/d/x") != symlink_mark(path, "/x")
 
 
 @pytest.mark.parametrize("marks", [[], [b"a"], [b"c", b"a", b"b", b"c"]])
