@@ -32,7 +32,7 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     file_mark,
     find_state_context,
-    is_private,
+    is_aeordb_internal,
     symlink_mark,
     union,
 )
@@ -258,7 +258,7 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
     ]
     links = (*changes.symlinks_added, *changes.symlinks_modified)
     for change in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
-        if is_private(change.path):
+        if is_aeordb_internal(change.path):
             continue
         if change.path in found:
             problems.append(
@@ -267,7 +267,7 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
         else:
             found[change.path] = change
     for gone in (*changes.files_deleted, *changes.symlinks_deleted):
-        if not is_private(gone.path):
+        if not is_aeordb_internal(gone.path):
             found.setdefault(gone.path, AeordbChange(gone.path, None))
     return list(found.values()), problems
 
@@ -293,7 +293,7 @@ async def _is_listing(
         return False
     if await blocking.run(_lists_known_path, context, response):
         return True
-    is_odd = context.is_first or all(map(is_private, _added_paths(response)))
+    is_odd = context.is_first or all(map(is_aeordb_internal, _added_paths(response)))
     sample = await blocking.run(context.state_store.any_observed_key, context.link.id) if is_odd else None
     if sample is None:
         return False

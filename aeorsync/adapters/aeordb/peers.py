@@ -44,7 +44,7 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     absolute_target,
     format_token,
-    is_private,
+    is_aeordb_internal,
     parse_token,
     union,
 )
@@ -275,7 +275,7 @@ class _PageFiller:
     def add(self, step: FeedStep) -> None:
         """Add a path, unless the peer has the same state."""
         key, entry = step.key, step.entry
-        if key is None or key in self._sent or is_private(from_key(key)):
+        if key is None or key in self._sent or is_aeordb_internal(from_key(key)):
             return
         observed = self._book.observed_states(self._link, [key]).get(key)
         state = self._state_to_send(key, entry, observed)

@@ -42,7 +42,7 @@ INTERNAL_PATHS: Final = Globs.parse(
     [f"/{name}{below}" for name in _INTERNAL_TOP_LEVEL_NAMES for below in ("", "/**")]
     + [f"/**/{name}{below}" for name in _INTERNAL_NAMES for below in ("", "/**")]
 )
-"""The paths of `is_private`, for a filter."""
+"""The paths of `is_aeordb_internal`, for a filter."""
 _TAG: Final = b"aeorsync peer 1\0"
 _MARKED_TAG: Final = b"aeorsync peer 2\0"
 _TOKEN_NUMBERS: Final = struct.Struct(">QQ")
@@ -94,7 +94,7 @@ def absolute_target(path: TreePath, target: str) -> str:
     return "/" + "/".join(names)
 
 
-def is_private(path: str) -> bool:
+def is_aeordb_internal(path: str) -> bool:
     """Whether a path holds an AeorDB node's own data, which is never replicated."""
     names = path.strip("/").split("/")
     return names[0] in _INTERNAL_TOP_LEVEL_NAMES or not _INTERNAL_NAMES.isdisjoint(names)

@@ -13,7 +13,7 @@ from aeorsync.adapters.aeordb.states import (
     cut,
     find_state_context,
     format_token,
-    is_private,
+    is_aeordb_internal,
     symlink_mark,
     parse_token,
     union,
@@ -41,7 +41,7 @@ VECTORS = st.dictionaries(st.integers(1, 5), st.integers(1, 9)).map(
     ],
 )
 def test_aeordb_internal_paths_are_recognized(path: str, *, expected: bool) -> None:
-    assert is_private(path) is expected
+    assert is_aeordb_internal(path) is expected
 
 
 @settings(max_examples=25)

@@ -446,7 +446,7 @@ def foreign_answers(data: bytes) -> object:
                 except AeorError:
                     continue
                 states.absolute_target(path, link.target)
-                states.is_private(path)
+                states.is_aeordb_internal(path)
     if not found:
         raise BadRequestError("none of them")
     return None
