@@ -16,7 +16,7 @@ from aeorsync.adapters.aeordb.states import (
     cut,
     file_mark,
     symlink_mark,
-    union,
+    union_vectors,
 )
 from aeorsync.core import modes
 from aeorsync.core.chunks.manifest import MAX_EXTRA_CHUNKS, MIN_AVERAGE_CHUNK, ReferenceListBuilder
@@ -66,14 +66,14 @@ def adopt_reported_state(draft: Draft, reported: ReportedState) -> AdoptionResul
         return _adopt_deletion(draft, reported, entry)
     context = None if entry is None else _known_context(reported, entry)
     if context is not None:
-        seen = union(context, () if reported.previous is None else reported.previous.context)
+        seen = union_vectors(context, () if reported.previous is None else reported.previous.context)
         return AdoptionResult(KnownState(reported.kind, reported.mark, seen))
     context = context_of_change(reported.previous, entry)
     _make_parents(draft, reported.path)
     state = _state_to_write(draft, reported, entry, context)
     version = draft.write(reported.path, state, context)
     draft.mark_possible_collision(reported.path)
-    seen = union(version.vector, (version.dot,))
+    seen = union_vectors(version.vector, (version.dot,))
     return AdoptionResult(
         KnownState(reported.kind, reported.mark, seen),
         changed=True,
@@ -99,7 +99,7 @@ def _known_context(reported: ReportedState, entry: Entry) -> Vector | None:
     """Return the reported state's context, if a local version equals or replaced it."""
     equal = [version for version in entry.versions if _matches_version(reported, version)]
     if equal:
-        return union(*(union(version.vector, (version.dot,)) for version in equal))
+        return union_vectors(*(union_vectors(version.vector, (version.dot,)) for version in equal))
     had: Vector = () if reported.previous is None else reported.previous.context
     # The peer reports the base of a local edit, and has not seen that edit yet.
     is_older = any(

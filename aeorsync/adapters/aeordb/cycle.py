@@ -34,7 +34,7 @@ from aeorsync.adapters.aeordb.states import (
     find_state_context,
     is_aeordb_internal,
     symlink_mark,
-    union,
+    union_vectors,
 )
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport
@@ -419,7 +419,7 @@ def _last_certain_state(
     if not sure:
         return observed
     last = sure[-1]
-    known = union(last.context, () if observed is None else observed.context)
+    known = union_vectors(last.context, () if observed is None else observed.context)
     return KnownState(last.kind, last.mark, known)
 
 
@@ -451,7 +451,7 @@ def _local_states(
         if reported.kind == Kind.FILE and version.content.size != size:
             continue
         mark = aeordb_mark_of_version(repository, reported.path, version)
-        yield KnownState(version.kind, mark, union(version.vector, (version.dot,)))
+        yield KnownState(version.kind, mark, union_vectors(version.vector, (version.dot,)))
 
 
 # Fetch, hash, adopt

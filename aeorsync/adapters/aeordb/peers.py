@@ -46,7 +46,7 @@ from aeorsync.adapters.aeordb.states import (
     format_token,
     is_aeordb_internal,
     parse_token,
-    union,
+    union_vectors,
 )
 from aeorsync.api.cluster.diff import DiffPage
 from aeorsync.cluster.feed import (
@@ -301,7 +301,7 @@ class _PageFiller:
         is_alone = len(entry.versions) == 1
         if is_alone and observed is not None and covers(observed.context, version.dot):
             return None
-        context = union(version.vector, (version.dot,))
+        context = union_vectors(version.vector, (version.dot,))
         return KnownState(version.kind, aeordb_mark_of_version(self._repository, from_key(key), version), context)
 
 

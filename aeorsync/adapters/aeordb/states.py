@@ -113,7 +113,7 @@ def find_state_context(
     found = [state.context for state in known if state.mark == mark]
     if not found:
         return None
-    return union(*found, () if had is None else had.context)
+    return union_vectors(*found, () if had is None else had.context)
 
 
 def context_of_change(had: KnownState | None, entry: Entry | None) -> Vector:
@@ -129,7 +129,7 @@ def context_of_change(had: KnownState | None, entry: Entry | None) -> Vector:
     return entry.context
 
 
-def union(*vectors: Vector) -> Vector:
+def union_vectors(*vectors: Vector) -> Vector:
     """Return the vector of everything that at least one of the vectors covers."""
     seen: dict[int, int] = {}
     for vector in vectors:

@@ -16,7 +16,7 @@ from aeorsync.adapters.aeordb.states import (
     is_aeordb_internal,
     symlink_mark,
     parse_token,
-    union,
+    union_vectors,
 )
 from aeorsync.core.paths import TreePath
 from aeorsync.core.replication.cursors import Cursor, format_hex
@@ -88,9 +88,9 @@ def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
 def test_union_covers_both_vectors(
     a: tuple[tuple[int, int], ...], b: tuple[tuple[int, int], ...]
 ) -> None:
-    both = union(a, b)
-    assert both == union(b, a)
-    assert union(both, a) == both
+    both = union_vectors(a, b)
+    assert both == union_vectors(b, a)
+    assert union_vectors(both, a) == both
     assert dict(both) == {
         i: max(dict(a).get(i, 0), dict(b).get(i, 0)) for i in {*dict(a), *dict(b)}
     }
