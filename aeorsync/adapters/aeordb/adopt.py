@@ -13,7 +13,7 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     absolute_target,
     context_of_change,
-    cut,
+    split_into_aeordb_chunks,
     file_mark,
     symlink_mark,
     union_vectors,
@@ -221,4 +221,4 @@ def _aeordb_chunk_ids(repository: Repository, content: Content) -> Iterator[byte
         for offset, _, size in repository.references(content)
     ):
         return (name for _, name, _ in repository.references(content))
-    return (chunk_id(piece) for piece in cut(repository.read(content)))
+    return (chunk_id(piece) for piece in split_into_aeordb_chunks(repository.read(content)))

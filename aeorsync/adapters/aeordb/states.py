@@ -138,7 +138,7 @@ def union_vectors(*vectors: Vector) -> Vector:
     return tuple(sorted(seen.items()))
 
 
-def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
+def split_into_aeordb_chunks(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
     """Split a stream of file data at AeorDB's chunk boundaries."""
     waiting = bytearray()
     for piece in data:

@@ -10,7 +10,7 @@ from aeorsync.adapters.aeordb.states import (
     AEORDB_CHUNK_SIZE,
     KnownState,
     absolute_target,
-    cut,
+    split_into_aeordb_chunks,
     find_state_context,
     format_token,
     is_aeordb_internal,
@@ -77,7 +77,7 @@ def test_other_text_is_not_a_token(text: str) -> None:
 def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
     parts = [random.Random(size).randbytes(size) for size in sizes]
     whole = b"".join(parts)
-    pieces = list(cut(parts))
+    pieces = list(split_into_aeordb_chunks(parts))
     assert pieces == [
         whole[at : at + AEORDB_CHUNK_SIZE] for at in range(0, len(whole), AEORDB_CHUNK_SIZE)
     ]
