@@ -108,7 +108,7 @@ class AdminFail(_Message, frozen=True, tag="admin_config_fail"):
     message: str
 
 
-Asked: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
+ClientMessage: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
 """The messages that a client may send."""
 Answer: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
 
@@ -119,10 +119,10 @@ class _Type(msgspec.Struct):
 
 _type_of = msgspec.json.Decoder(_Type).decode
 _ASKED: Final = {"auth", "ping", "pull", "records_full", "admin_config_apply"}
-_decode = msgspec.json.Decoder(Asked).decode
+_decode = msgspec.json.Decoder(ClientMessage).decode
 
 
-def encode(message: Answer | Asked) -> bytes:
+def encode(message: Answer | ClientMessage) -> bytes:
     """Encode a message as a frame. A message larger than `MAX_FRAME` is rejected."""
     body = msgspec.json.encode(message)
     if len(body) > MAX_FRAME:
@@ -142,7 +142,7 @@ def parse_length(head: bytes, max_length: int = MAX_FRAME) -> int:
     return length
 
 
-def parse_message(body: bytes) -> Asked | None:
+def parse_message(body: bytes) -> ClientMessage | None:
     """Parse the body of a frame. Return None if the message type is unknown."""
     if body.count(b",") >= MAX_VALUES:
         raise BadRequestError(f"a message has at most {MAX_VALUES} values")

@@ -20,7 +20,7 @@ def test_empty_secret_never_matches() -> None:
 def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> None:
     """Run a client against a session that has no response to any request."""
 
-    async def answer(_: wire.Asked) -> None:
+    async def answer(_: wire.ClientMessage) -> None:
         return None
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
