@@ -110,7 +110,7 @@ class AdminFail(_Message, frozen=True, tag="admin_config_fail"):
 
 ClientMessage: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
 """The messages that a client may send."""
-Answer: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
+ServerMessage: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
 
 
 class _Type(msgspec.Struct):
@@ -122,7 +122,7 @@ _ASKED: Final = {"auth", "ping", "pull", "records_full", "admin_config_apply"}
 _decode = msgspec.json.Decoder(ClientMessage).decode
 
 
-def encode(message: Answer | ClientMessage) -> bytes:
+def encode(message: ServerMessage | ClientMessage) -> bytes:
     """Encode a message as a frame. A message larger than `MAX_FRAME` is rejected."""
     body = msgspec.json.encode(message)
     if len(body) > MAX_FRAME:

@@ -50,7 +50,7 @@ _CHANGES: Final = LocalRecord(
 """The override of each setting, and the startup value that it replaces."""
 _log = get_logger(__name__)
 
-Handler = Callable[[wire.ClientMessage], Awaitable[wire.Answer | None]]
+Handler = Callable[[wire.ClientMessage], Awaitable[wire.ServerMessage | None]]
 
 
 class ClusterPort:
@@ -100,7 +100,7 @@ class ClusterPort:
             self._connections.discard(task)
             await _close(writer)
 
-    async def _handle_message(self, message: wire.ClientMessage) -> wire.Answer | None:
+    async def _handle_message(self, message: wire.ClientMessage) -> wire.ServerMessage | None:
         if isinstance(message, wire.Ping):
             return wire.Pong()
         if isinstance(message, wire.Pull):
