@@ -118,7 +118,7 @@ class _Type(msgspec.Struct):
 
 
 _type_of = msgspec.json.Decoder(_Type).decode
-_ASKED: Final = {"auth", "ping", "pull", "records_full", "admin_config_apply"}
+_CLIENT_MESSAGE_TYPES: Final = {"auth", "ping", "pull", "records_full", "admin_config_apply"}
 _decode = msgspec.json.Decoder(ClientMessage).decode
 
 
@@ -147,6 +147,6 @@ def parse_message(body: bytes) -> ClientMessage | None:
     if body.count(b",") >= MAX_VALUES:
         raise BadRequestError(f"a message has at most {MAX_VALUES} values")
     try:
-        return _decode(body) if _type_of(body).type in _ASKED else None
+        return _decode(body) if _type_of(body).type in _CLIENT_MESSAGE_TYPES else None
     except DECODE_ERRORS as error:
         raise BadRequestError(f"this is not a message of the cluster port: {error}") from error
