@@ -34,7 +34,7 @@ from aeorsync.wire.limits import MAX_LOGIN_JSON
 
 MAX_CONNECTIONS: Final = 100
 _CLOSE_S: Final = 5.0
-AUTH_S: Final = 60.0
+AUTH_TIMEOUT_S: Final = 60.0
 """The timeout for the first message."""
 MESSAGE_S: Final = 120.0
 """The timeout for each later message, and for sending a response."""
@@ -172,7 +172,7 @@ class Session:
     async def _authenticate(self, secret: Callable[[], str]) -> bool:
         """Read the first message, and return whether it authenticates the client."""
         try:
-            async with asyncio.timeout(AUTH_S):
+            async with asyncio.timeout(AUTH_TIMEOUT_S):
                 head = await self.reader.readexactly(wire.HEAD_SIZE)
                 body = await self.reader.readexactly(wire.parse_length(head, MAX_LOGIN_JSON))
             first = wire.parse_message(body)

@@ -38,7 +38,7 @@ def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitabl
 
 
 def test_silent_client_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port, "AUTH_S", 0.05)
+    monkeypatch.setattr(port, "AUTH_TIMEOUT_S", 0.05)
 
     async def client(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
         assert await reader.read() == b""
