@@ -36,7 +36,7 @@ MAX_CONNECTIONS: Final = 100
 _CLOSE_S: Final = 5.0
 AUTH_TIMEOUT_S: Final = 60.0
 """The timeout for the first message."""
-MESSAGE_S: Final = 120.0
+MESSAGE_TIMEOUT_S: Final = 120.0
 """The timeout for each later message, and for sending a response."""
 REFUSAL_S: Final = 1.0
 """The delay before a wrong token is rejected, to slow down guessing."""
@@ -190,7 +190,7 @@ class Session:
 
     async def _serve_one(self, handle: Handler) -> None:
         with self.budget.new_reservation(_OWNER) as share:
-            async with asyncio.timeout(MESSAGE_S):
+            async with asyncio.timeout(MESSAGE_TIMEOUT_S):
                 length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
                 share.reserve(2 * length)  # the text, and the records in it
                 body = await self.reader.readexactly(length)
@@ -203,7 +203,7 @@ class Session:
                 await self._send(frame)
 
     async def _send(self, frame: bytes) -> None:
-        async with asyncio.timeout(MESSAGE_S):
+        async with asyncio.timeout(MESSAGE_TIMEOUT_S):
             self.writer.write(frame)
             await self.writer.drain()
 
