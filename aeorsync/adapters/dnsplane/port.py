@@ -38,7 +38,7 @@ AUTH_TIMEOUT_S: Final = 60.0
 """The timeout for the first message."""
 MESSAGE_TIMEOUT_S: Final = 120.0
 """The timeout for each later message, and for sending a response."""
-REFUSAL_S: Final = 1.0
+REJECTION_DELAY_S: Final = 1.0
 """The delay before a wrong token is rejected, to slow down guessing."""
 _OWNER: Final = b"cluster port"
 MAX_PEERS: Final = 32
@@ -184,7 +184,7 @@ class Session:
             await self._send(wire.encode(wire.AuthOk()))
             return True
         _log.warning("wrong token at the cluster port", caller=self.caller)
-        await asyncio.sleep(REFUSAL_S)
+        await asyncio.sleep(REJECTION_DELAY_S)
         await self._send(wire.encode(wire.AuthFail()))
         return False
 
