@@ -44,7 +44,7 @@ _OWNER: Final = b"cluster port"
 MAX_PEERS: Final = 32
 MAX_TOKEN: Final = 1_000
 MAX_INTERVAL_S: Final = 3600
-_CHANGES: Final = LocalRecord(
+_SETTING_OVERRIDES: Final = LocalRecord(
     "cluster port", "settings", msgpack_encoding(dict[str, tuple[Any, Any]])
 )
 """The override of each setting, and the startup value that it replaces."""
@@ -305,11 +305,11 @@ def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]
 
 def with_changes(settings: Settings, repository: Repository) -> Settings:
     """Apply the stored overrides that are still valid, and discard the others. Blocking."""
-    changes = _CHANGES.read(repository) or {}
+    changes = _SETTING_OVERRIDES.read(repository) or {}
     held = {name: both for name, both in changes.items() if getattr(settings, name) == both[1]}
     if held != changes:
         with suppress(AeorError):  # a full disk; the next start tries again
-            _CHANGES.write(repository, held)
+            _SETTING_OVERRIDES.write(repository, held)
     return msgspec.structs.replace(settings, **{name: both[0] for name, both in held.items()})
 
 
@@ -318,6 +318,6 @@ def save_changes(settings: Settings, repository: Repository, values: dict[str, o
 
     ``settings`` holds the node's startup values. ``values`` is keyed by their field names.
     """
-    changes = _CHANGES.read(repository) or {}
+    changes = _SETTING_OVERRIDES.read(repository) or {}
     changes |= {name: (value, getattr(settings, name)) for name, value in values.items()}
-    _CHANGES.write(repository, changes)
+    _SETTING_OVERRIDES.write(repository, changes)
