@@ -62,7 +62,7 @@ class ClusterPort:
         ``given`` holds the node's startup settings, and ``settings`` includes later overrides.
         """
         self._node = node
-        self._admin = Admin(node, given, settings)
+        self._admin = RemoteAdmin(node, given, settings)
         self._files = RecordFiles(node.repository)
         self._senders = Senders(self._files)
         self._lock = asyncio.Lock()
@@ -216,7 +216,7 @@ def token_matches(token: str, secret: str) -> bool:
 # Settings that an administrator changes
 
 
-class Admin:
+class RemoteAdmin:
     """The remotely changeable settings of a node. Use it from a single event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
