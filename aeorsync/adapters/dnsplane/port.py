@@ -238,7 +238,7 @@ class RemoteAdmin:
             member = self._node.member
             async with self._lock:
                 # Change the role first, because the node's settings may forbid it.
-                if role := _role(change):
+                if role := _role_changes(change):
                     await blocking.await_result(member.roles.change(member.node_id, role))
                 await blocking.run(save_changes, self._given, self._node.repository, values)
                 self.token = str(values.get("cluster_token", self.token))
@@ -272,7 +272,7 @@ class RemoteAdmin:
         return [known[urlsplit(one).netloc] for one in addresses if one not in unknown_addresses]
 
 
-def _role(change: AdminChange) -> dict[str, bool | None]:
+def _role_changes(change: AdminChange) -> dict[str, bool | None]:
     """Return the role fields that a message sets for this node."""
     fields = {
         "replica_only": change.cluster_replica_only,
