@@ -27,7 +27,7 @@ from blake3 import blake3
 from aeorsync import __version__
 from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbPeers
-from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
+from aeorsync.adapters.dnsplane.port import ClusterPort, apply_setting_overrides
 from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.counters import Counters
@@ -221,7 +221,7 @@ async def _start(
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
     stack.push_async_callback(blocking.run, data.repository.close)
-    configured, settings = settings, await blocking.run(with_changes, settings, data.repository)
+    configured, settings = settings, await blocking.run(apply_setting_overrides, settings, data.repository)
     bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)

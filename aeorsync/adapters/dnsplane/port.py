@@ -303,7 +303,7 @@ def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]
     return values, [parse_address(one if "://" in one else f"http://{one}") for one in peers]
 
 
-def with_changes(settings: Settings, repository: Repository) -> Settings:
+def apply_setting_overrides(settings: Settings, repository: Repository) -> Settings:
     """Apply the stored overrides that are still valid, and discard the others. Blocking."""
     changes = _SETTING_OVERRIDES.read(repository) or {}
     held = {name: both for name, both in changes.items() if getattr(settings, name) == both[1]}
