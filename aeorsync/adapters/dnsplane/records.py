@@ -46,7 +46,7 @@ from aeorsync.wire.limits import KIB, MAX_COMMIT
 
 FOLDER: Final = TreePath("/dnsrecords")
 MAX_RECORD: Final = 64 * KIB
-MAX_KNOWN: Final = 50_000
+MAX_CACHED_RECORDS: Final = 50_000
 """The maximum number of cached records."""
 _SUFFIX: Final = ".json"
 _LONGEST: Final = 200
@@ -124,7 +124,7 @@ class RecordFiles:
                 _log.warning("file is not a valid DNS record", path=path, reason=error.message)
                 found = self._last_valid_record(view, path)
             else:
-                if len(self._known) < MAX_KNOWN:
+                if len(self._known) < MAX_CACHED_RECORDS:
                     self._known[version.content.hash] = found
             if found is not None:
                 yield RecordFile(path, *found, entry, version)
