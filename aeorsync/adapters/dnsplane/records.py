@@ -51,7 +51,7 @@ MAX_CACHED_RECORDS: Final = 50_000
 _SUFFIX: Final = ".json"
 _MAX_NAME_STEM: Final = 200
 """The maximum number of characters that a record's name and type take in a file name."""
-_UNUSUAL: Final = re.compile(r"[^a-zA-Z0-9.-]+")
+_UNSAFE_NAME_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9.-]+")
 """Characters that are replaced in file names, because some systems cannot store them."""
 _IDENTITY_FIELDS: Final = ("name", "type", "value")
 MAX_SENDERS: Final = 1_000
@@ -88,7 +88,7 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
         raise BadRequestError(f"a record has at most {MAX_RECORD} bytes; one has {len(plain)}")
     identity_values = [fields.get(fact) for fact in _IDENTITY_FIELDS]
     identity = plain if identity_values[-1] is None else msgspec.json.encode(identity_values)
-    words = [_UNUSUAL.sub("_", one).strip("._") for one in identity_values[:2] if isinstance(one, str)]
+    words = [_UNSAFE_NAME_CHARACTERS.sub("_", one).strip("._") for one in identity_values[:2] if isinstance(one, str)]
     start = "-".join(word for word in words if word)[:_MAX_NAME_STEM] or "record"
     return plain, identity, f"{start}-{blake3(identity).hexdigest(6)}{_SUFFIX}"
 
