@@ -59,7 +59,7 @@ MAX_NAME: Final = 200
 """The maximum length of a node ID."""
 _SENDERS: Final = LocalRecordMap("cluster port senders", msgpack_encoding(tuple[int, int]))
 """The number and the time of the last snapshot of each node."""
-_OWN: Final = LocalRecord("cluster port own", "last", msgpack_encoding(tuple[bytes, int]))
+_OWN_LAST_SNAPSHOT: Final = LocalRecord("cluster port own", "last", msgpack_encoding(tuple[bytes, int]))
 """The folder mark and sequence number of this node's last snapshot."""
 _log = get_logger(__name__)
 
@@ -280,8 +280,8 @@ class Senders:
             if not (records or any(path.endswith(_SUFFIX) for path in deleted)):
                 return Snapshot("", 0, 0, ())
             at_s, mark, node = last_change(view), view.mark(FOLDER), view.head.node
-        known, seq = _OWN.read(self._repository) or (b"", 0)
+        known, seq = _OWN_LAST_SNAPSHOT.read(self._repository) or (b"", 0)
         if known != mark:
             seq = max(seq + 1, now_ms)
-            _OWN.write(self._repository, (mark, seq))
+            _OWN_LAST_SNAPSHOT.write(self._repository, (mark, seq))
         return Snapshot(str(node), seq, at_s, tuple(map(msgspec.Raw, records.values())))
