@@ -93,7 +93,7 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
     return plain, identity, f"{start}-{blake3(identity).hexdigest(6)}{_SUFFIX}"
 
 
-def mark_of_sender(node_id: str) -> int:
+def author_mark_for_sender(node_id: str) -> int:
     """Return the author mark of a dnsplane node. See `core.dots`."""
     name = blake3(node_id.encode(), derive_key_context="aeorsync 2026 cluster port sender")
     return int.from_bytes(name.digest(4)) or 1
@@ -166,7 +166,7 @@ def import_snapshot(
         BadRequestError: A record is invalid. Nothing was changed.
     """
     sent = {identity: (plain, name) for plain, identity, name in map(parse_record, records)}
-    mark, repository = mark_of_sender(node_id), files.repository
+    mark, repository = author_mark_for_sender(node_id), files.repository
     with repository.view() as view:
         held = list(files.read(view))
         known = {record.identity: record for record in reversed(held)}
