@@ -146,7 +146,7 @@ class RecordFiles:
         return text, identity
 
 
-def last_change(view: View) -> int:
+def last_change_time_s(view: View) -> int:
     """Return when a file in `FOLDER` last changed, in seconds since the Unix epoch."""
     entries = (decode_entry(data) for _, data in (*view.walk(FOLDER), *view.tombstones(FOLDER)))
     return hlc.wall_ms(max(one.stamp for entry in entries for one in entry.versions)) // 1000
@@ -279,7 +279,7 @@ class Senders:
             deleted = (from_key(key) for key, _ in view.tombstones(FOLDER))
             if not (records or any(path.endswith(_SUFFIX) for path in deleted)):
                 return Snapshot("", 0, 0, ())
-            at_s, mark, node = last_change(view), view.mark(FOLDER), view.head.node
+            at_s, mark, node = last_change_time_s(view), view.mark(FOLDER), view.head.node
         known, seq = _OWN_LAST_SNAPSHOT.read(self._repository) or (b"", 0)
         if known != mark:
             seq = max(seq + 1, now_ms)
