@@ -175,7 +175,7 @@ def import_snapshot(
                 repository, *_target_path(view, known.get(identity), name), plain, at_s
             )
             for identity, (plain, name) in sent.items()
-            if identity not in known or _is_replaced(known[identity], plain, mark, at_s)
+            if identity not in known or _should_replace(known[identity], plain, mark, at_s)
         ]
     own = [one for one in held if one.version.author == mark]
     edits += [partial(_delete, one) for one in own if one.identity not in sent]
@@ -185,7 +185,7 @@ def import_snapshot(
     return len(edits)
 
 
-def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -> bool:
+def _should_replace(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -> bool:
     """Whether a received record differs from the stored one and is not outdated."""
     version = known.version
     changed_s = min(version.mtime // 1_000_000_000, version.updated // 1000)
