@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane.messages import AdminChange, AdminFail, AdminOk
-from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, import_snapshot
+from aeorsync.adapters.dnsplane.records import RecordFiles, SnapshotTracker, import_snapshot
 from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
@@ -64,7 +64,7 @@ class ClusterPort:
         self._node = node
         self._admin = RemoteAdmin(node, given, settings)
         self._files = RecordFiles(node.repository)
-        self._senders = Senders(self._files)
+        self._senders = SnapshotTracker(self._files)
         self._lock = asyncio.Lock()
         self._connections: set[asyncio.Task[None]] = set()
 

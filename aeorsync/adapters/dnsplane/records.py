@@ -11,7 +11,7 @@ and value, so a node that sends it back updates the existing file instead of cre
 since. Each node has its own author mark (`core.dots`), so every node of the cluster knows the
 author of every version.
 
-`Senders` tracks the last snapshot of each dnsplane node, and numbers the snapshots that this node
+`SnapshotTracker` tracks the last snapshot of each dnsplane node, and numbers the snapshots that this node
 sends.
 """
 
@@ -231,7 +231,7 @@ def _apply_edits(edits: Sequence[Edit], draft: Draft) -> None:
         edit(draft)
 
 
-class Senders:
+class SnapshotTracker:
     """Tracks the sequence numbers of snapshots. Blocking, and for one caller at a time."""
 
     def __init__(self, files: RecordFiles) -> None:

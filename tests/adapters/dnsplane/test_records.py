@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, Senders, import_snapshot
+from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, SnapshotTracker, import_snapshot
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes import operations
@@ -34,7 +34,7 @@ def take(repository: Repository, sender: str, *records: bytes) -> int:
 
 
 def held(repository: Repository) -> list[bytes]:
-    snapshot = Senders(RecordFiles(repository)).own_snapshot(FakeClock().now_ms())
+    snapshot = SnapshotTracker(RecordFiles(repository)).own_snapshot(FakeClock().now_ms())
     return [bytes(record) for record in snapshot.records or ()]
 
 
@@ -88,7 +88,7 @@ def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
 
 
 def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Repository) -> None:
-    senders = Senders(RecordFiles(repository))
+    senders = SnapshotTracker(RecordFiles(repository))
     senders.note(Snapshot("x", 9, 1000))
     assert not senders.is_newer(Snapshot("x", 9, 1000))
     assert not senders.is_newer(Snapshot("x", 8, 1000))
@@ -100,7 +100,7 @@ def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Reposi
 def test_response_timestamp_is_the_time_of_the_last_change() -> None:
     clock = FakeClock()
     repository = memory_repository(wall=clock)
-    senders = Senders(RecordFiles(repository))
+    senders = SnapshotTracker(RecordFiles(repository))
     take(repository, "x", A)
     written_at = clock.now_ms() // 1000
     clock.now += 3_600_000
@@ -151,7 +151,7 @@ def test_folder_that_never_had_records_causes_no_remote_deletions(
 ) -> None:
     put(repository, "/dnsrecords/README.txt", b"Records go here.")
     put(repository, "/dnsrecords/first.json", b"{")
-    senders = Senders(RecordFiles(repository))
+    senders = SnapshotTracker(RecordFiles(repository))
     assert senders.own_snapshot(1).node_id == ""
     take(repository, "x", A)
     repository.commit(lambda draft: operations.delete(draft, FOLDER, recursive=True)).result()
