@@ -58,7 +58,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.dates import format_date
 from aeorsync.wire.peers import JoiningRequest, PeerSettings
 
-Work = Callable[[Call, Any], Awaitable[object]]
+OperationHandler = Callable[[Call, Any], Awaitable[object]]
 AnyRoute: TypeAlias = str | Route
 
 _MAX_BODY: Final = 1 << 20
@@ -341,7 +341,7 @@ def _url_to_route(call: Call, address: str) -> AnyRoute:
 
 # The endpoint
 
-_HANDLERS: Final[dict[type[msgspec.Struct], Work]] = {
+_HANDLERS: Final[dict[type[msgspec.Struct], OperationHandler]] = {
     bodies.AddNode: add_node,
     bodies.SetNode: add_node,
     bodies.UpdateNode: update_node,
