@@ -72,7 +72,7 @@ _DIRECTION_BY_FLAGS: Final = {
     (False, True): Direction.PUSH,
 }
 _FLAGS_BY_DIRECTION: Final = {direction: flags for flags, direction in _DIRECTION_BY_FLAGS.items()}
-_WILD: Final = frozenset("*?[]{}!\\/")
+_GLOB_CHARACTERS: Final = frozenset("*?[]{}!\\/")
 _BELOW: Final = "/**"
 routes = Routes()
 
@@ -472,7 +472,7 @@ def _glob(one: Subscription) -> str:
     if one.path:
         return one.path
     names = (one.database or "", one.table or "")
-    if not all(names) or not _WILD.isdisjoint("".join(names)):
+    if not all(names) or not _GLOB_CHARACTERS.isdisjoint("".join(names)):
         raise BadRequestError(
             "a subscription needs a database and a table, each the name of a folder, or a path;"
             " nothing was changed"
@@ -482,7 +482,7 @@ def _glob(one: Subscription) -> str:
 
 def _glob_to_subscription(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
     names = glob.removesuffix(_BELOW).split("/")
-    if glob.endswith(_BELOW) and len(names) == 3 and _WILD.isdisjoint("".join(names)):  # noqa: PLR2004
+    if glob.endswith(_BELOW) and len(names) == 3 and _GLOB_CHARACTERS.isdisjoint("".join(names)):  # noqa: PLR2004
         _, database, table = names
         return Subscription(database=database, table=table, subscribe=subscribe, publish=publish)
     return Subscription(path=glob, subscribe=subscribe, publish=publish)
