@@ -73,7 +73,7 @@ _DIRECTION_BY_FLAGS: Final = {
 }
 _FLAGS_BY_DIRECTION: Final = {direction: flags for flags, direction in _DIRECTION_BY_FLAGS.items()}
 _GLOB_CHARACTERS: Final = frozenset("*?[]{}!\\/")
-_BELOW: Final = "/**"
+_SUBTREE_GLOB: Final = "/**"
 routes = Routes()
 
 
@@ -456,7 +456,7 @@ def to_subscriptions(
     if sync_paths is None:
         if direction is Direction.BOTH:
             return None
-        return [Subscription(path=_BELOW, subscribe=subscribe, publish=publish)]
+        return [Subscription(path=_SUBTREE_GLOB, subscribe=subscribe, publish=publish)]
     return [_glob_to_subscription(glob, subscribe, publish) for glob in sync_paths]
 
 
@@ -477,12 +477,12 @@ def _glob(one: Subscription) -> str:
             "a subscription needs a database and a table, each the name of a folder, or a path;"
             " nothing was changed"
         )
-    return f"/{names[0]}/{names[1]}{_BELOW}"
+    return f"/{names[0]}/{names[1]}{_SUBTREE_GLOB}"
 
 
 def _glob_to_subscription(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
-    names = glob.removesuffix(_BELOW).split("/")
-    if glob.endswith(_BELOW) and len(names) == 3 and _GLOB_CHARACTERS.isdisjoint("".join(names)):  # noqa: PLR2004
+    names = glob.removesuffix(_SUBTREE_GLOB).split("/")
+    if glob.endswith(_SUBTREE_GLOB) and len(names) == 3 and _GLOB_CHARACTERS.isdisjoint("".join(names)):  # noqa: PLR2004
         _, database, table = names
         return Subscription(database=database, table=table, subscribe=subscribe, publish=publish)
     return Subscription(path=glob, subscribe=subscribe, publish=publish)
