@@ -83,12 +83,12 @@ routes = Routes()
 async def add_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Add a node to the cluster, or update the connection to an existing member."""
     await _connect(call, operation, to_terms(operation.subscriptions))
-    return Done(f"Successfully added '{_name(operation)}' to cluster")
+    return Done(f"Successfully added '{_requested_node_name(operation)}' to cluster")
 
 
 async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Update a node's subscriptions, or add the node if it is unknown."""
-    known = await find_node(call, _name(operation))
+    known = await find_node(call, _requested_node_name(operation))
     link = None if known is None else link_to(call.node, known)
     terms = PeerSettings()
     if link is None or operation.subscriptions is not None:
@@ -96,7 +96,7 @@ async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
         wanted = operation.subscriptions
         terms = to_terms(None if wanted is None else merge_subscriptions(before, wanted))
     await _connect(call, operation, terms)
-    return Done(f"Successfully updated '{_name(operation)}'")
+    return Done(f"Successfully updated '{_requested_node_name(operation)}'")
 
 
 async def remove_node(call: Call, operation: RemoveNode) -> Done:
@@ -114,7 +114,7 @@ async def remove_node(call: Call, operation: RemoveNode) -> Done:
 
 async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
     """Replace this node's peer connections with connections to the given nodes."""
-    all_terms = [(one, _name(one), to_terms(one.subscriptions)) for one in operation.connections]
+    all_terms = [(one, _requested_node_name(one), to_terms(one.subscriptions)) for one in operation.connections]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
     for one, name, terms in all_terms:
@@ -134,7 +134,7 @@ async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
 
 async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings) -> int:
     """Connect to a node and return its ID. A node without a cluster joins this cluster."""
-    node, name = call.node, _name(operation)
+    node, name = call.node, _requested_node_name(operation)
     revoked = [parse_serial(one) for one in operation.revoked_certificates]
     if operation.start_time is not None:
         parse_start(operation.start_time, node.wall.now_ms())
@@ -180,12 +180,12 @@ async def _check_shard(call: Call, operation: ClusterNodeTerms, node_id: int | N
     fact = None if node_id is None else facts.get(node_id)
     if fact is None or fact.zone != str(operation.shard):
         raise BadRequestError(
-            f"each node sets its own shard: start {_name(operation):.80} with --zone "
+            f"each node sets its own shard: start {_requested_node_name(operation):.80} with --zone "
             f"{operation.shard!s:.80}; nothing was changed"
         )
 
 
-def _name(operation: ClusterNodeTerms) -> str:
+def _requested_node_name(operation: ClusterNodeTerms) -> str:
     """Return the node name that a request uses."""
     if not (operation.hostname or operation.url):
         raise BadRequestError("hostname or url is required; nothing was changed")
