@@ -147,7 +147,7 @@ async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings)
     ):
         request = JoiningRequest(
             address=_route_to_url(call, location),
-            key=_key(operation.authorization),
+            key=_extract_api_key(operation.authorization),
             verify_tls=operation.verify_tls,
             start_time=UNSET if operation.start_time is None else operation.start_time,
             sync_paths=terms.sync_paths,
@@ -192,7 +192,7 @@ def _requested_node_name(operation: ClusterNodeTerms) -> str:
     return operation.hostname or operation.url
 
 
-def _key(stated: Credentials | str) -> str:
+def _extract_api_key(stated: Credentials | str) -> str:
     """Extract the API key from credentials or an ``Authorization`` header value."""
     if isinstance(stated, Credentials):
         return stated.password
