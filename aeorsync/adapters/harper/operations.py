@@ -216,13 +216,13 @@ async def cluster_status(call: Call, _operation: ShowCluster) -> ClusterConnecti
     written = await blocking.run(_last_written, node.repository)
     own = node.member.node_id
     return ClusterConnections(
-        connections=[_connection(peer, sums, written) for peer in peers],
+        connections=[_to_cluster_connection(peer, sums, written) for peer in peers],
         node_name=names.get(own) or str(own),
         is_enabled=bool(peers),
     )
 
 
-def _connection(
+def _to_cluster_connection(
     peer: PeerState,
     sums: Mapping[tuple[int, str], CycleTotals],
     written: Mapping[int, int],
