@@ -213,7 +213,7 @@ async def cluster_status(call: Call, _operation: ShowCluster) -> ClusterConnecti
     node, peers = call.node, await peer_states(call.node)
     names = await blocking.run(node.member.node_names)
     sums = await blocking.run(node.sync_stats.history.totals)
-    written = await blocking.run(_last_written, node.repository)
+    written = await blocking.run(_last_write_times, node.repository)
     own = node.member.node_id
     return ClusterConnections(
         connections=[_to_cluster_connection(peer, sums, written) for peer in peers],
@@ -258,7 +258,7 @@ def _databases(subscriptions: list[Subscription] | None) -> list[str]:
     return [*dict.fromkeys(one.database or "*" for one in subscriptions or (Subscription(),))]
 
 
-def _last_written(repository: Repository) -> dict[int, int]:
+def _last_write_times(repository: Repository) -> dict[int, int]:
     """Return the write time of the last change received from each node. Blocking."""
     found: dict[int, int] = {}
     with repository.view() as view:
