@@ -279,7 +279,7 @@ async def set_routes(call: Call, operation: SetRoutes) -> RoutesSet:
     """Connect to nodes. Existing peer connections are unchanged."""
     reply = RoutesSet("cluster routes successfully set", [], [])
     for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
-        link = _link_at(call, address)
+        link = _peer_at_address(call, address)
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
             _url_to_route(call, link.address) != _url_to_route(call, address)
@@ -303,13 +303,13 @@ async def delete_routes(call: Call, operation: DeleteRoutes) -> RoutesDeleted:
     """Remove peer connections."""
     reply = RoutesDeleted("cluster routes successfully deleted", [], [])
     for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
-        if link := _link_at(call, address):
+        if link := _peer_at_address(call, address):
             await call.node.member.remove_peer(link.node_id)
         (reply.deleted if link else reply.skipped).append(route)
     return reply
 
 
-def _link_at(call: Call, address: str) -> PeerState | None:
+def _peer_at_address(call: Call, address: str) -> PeerState | None:
     """Return the peer connection to an address's host and port, preferring the same scheme."""
     wanted, route = _host_and_port(address), _url_to_route(call, address)
     links = [one for one in call.node.member.peers() if _host_and_port(one.address) == wanted]
