@@ -396,9 +396,9 @@ async def find_node(call: Call, name: str) -> int | None:
     for node_id, called in {**await blocking.run(node.member.node_names), **labels}.items():
         known.setdefault(node_id, set()).update((called, str(node_id)))
     for node_id, fact in facts.items():
-        known.setdefault(node_id, set()).update((fact.name, *_spellings(fact.addresses)))
+        known.setdefault(node_id, set()).update((fact.name, *_address_forms(fact.addresses)))
     for peer in node.member.peers():
-        known.setdefault(peer.node_id, set()).update(_spellings((peer.address,)))
+        known.setdefault(peer.node_id, set()).update(_address_forms((peer.address,)))
     found = [one for one in known.keys() - removed if name in known[one]]
     if not found:
         # The node may be at an address that this node does not know yet.
@@ -410,7 +410,7 @@ async def find_node(call: Call, name: str) -> int | None:
     return next(iter(found), None)
 
 
-def _spellings(addresses: tuple[str, ...]) -> Iterator[str]:
+def _address_forms(addresses: tuple[str, ...]) -> Iterator[str]:
     """Yield the URL, the host and port, and the host of each address."""
     for address in addresses:
         parts = urlsplit(address)
