@@ -89,7 +89,7 @@ async def add_node(call: Call, operation: ClusterNodeTerms) -> Done:
 async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Update a node's subscriptions, or add the node if it is unknown."""
     known = await find_node(call, _requested_node_name(operation))
-    link = None if known is None else link_to(call.node, known)
+    link = None if known is None else find_peer_state(call.node, known)
     terms = PeerSettings()
     if link is None or operation.subscriptions is not None:
         before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
@@ -160,7 +160,7 @@ async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings)
             "keys as the password; nothing was changed"
         )
     else:
-        if link_to(node, known) is None:
+        if find_peer_state(node, known) is None:
             fact = (await blocking.run(node.member.roster.facts.all)).get(known)
             advertised = fact.addresses[0] if fact is not None and fact.addresses else None
             # Set the options now, because the connection is kept even if the node does not
@@ -417,7 +417,7 @@ def _address_forms(addresses: tuple[str, ...]) -> Iterator[str]:
         yield from (address, parts.netloc, parts.hostname or "")
 
 
-def link_to(node: Node, node_id: int) -> PeerState | None:
+def find_peer_state(node: Node, node_id: int) -> PeerState | None:
     """Return the peer connection to a node, or None."""
     return next((one for one in node.member.peers() if one.node_id == node_id), None)
 
