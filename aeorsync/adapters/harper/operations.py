@@ -82,7 +82,7 @@ routes = Routes()
 
 async def add_node(call: Call, operation: ClusterNodeTerms) -> Done:
     """Add a node to the cluster, or update the connection to an existing member."""
-    await _connect(call, operation, to_terms(operation.subscriptions))
+    await _connect(call, operation, to_peer_settings(operation.subscriptions))
     return Done(f"Successfully added '{_requested_node_name(operation)}' to cluster")
 
 
@@ -94,7 +94,7 @@ async def update_node(call: Call, operation: ClusterNodeTerms) -> Done:
     if link is None or operation.subscriptions is not None:
         before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
         wanted = operation.subscriptions
-        terms = to_terms(None if wanted is None else merge_subscriptions(before, wanted))
+        terms = to_peer_settings(None if wanted is None else merge_subscriptions(before, wanted))
     await _connect(call, operation, terms)
     return Done(f"Successfully updated '{_requested_node_name(operation)}'")
 
@@ -114,7 +114,7 @@ async def remove_node(call: Call, operation: RemoveNode) -> Done:
 
 async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
     """Replace this node's peer connections with connections to the given nodes."""
-    all_terms = [(one, _requested_node_name(one), to_terms(one.subscriptions)) for one in operation.connections]
+    all_terms = [(one, _requested_node_name(one), to_peer_settings(one.subscriptions)) for one in operation.connections]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
     for one, name, terms in all_terms:
@@ -425,7 +425,7 @@ def find_peer_state(node: Node, node_id: int) -> PeerState | None:
 # Subscriptions
 
 
-def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerSettings:
+def to_peer_settings(subscriptions: Sequence[Subscription] | None) -> PeerSettings:
     """Convert subscriptions to peer connection settings. None means everything.
 
     A peer connection has one list of globs and one direction, so all subscriptions must have the

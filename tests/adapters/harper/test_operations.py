@@ -13,7 +13,7 @@ from aeorsync.adapters.harper.operations import (
     get_routes,
     merge_subscriptions,
     to_subscriptions,
-    to_terms,
+    to_peer_settings,
 )
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.errors import BadRequestError
@@ -28,13 +28,13 @@ IMAGES = replace(DOCS, table="img")
 )
 def test_a_table_is_a_folder(*, subscribe: bool, publish: bool, direction: str) -> None:
     wish = replace(DOCS, subscribe=subscribe, publish=publish)
-    terms = to_terms([wish])
+    terms = to_peer_settings([wish])
     assert (terms.sync_paths, terms.direction) == (["/dev/docs/**"], direction)
     assert to_subscriptions(["/dev/docs/**"], Direction(direction)) == [wish]
 
 
 def test_without_subscriptions_everything_is_exchanged() -> None:
-    terms = to_terms(None)
+    terms = to_peer_settings(None)
     assert (terms.sync_paths, terms.excludes, terms.direction) == (None, None, "both")
     assert to_subscriptions(None, Direction.BOTH) is None
 
@@ -52,7 +52,7 @@ def test_without_subscriptions_everything_is_exchanged() -> None:
 )
 def test_unsupported_subscriptions_are_rejected(wishes: list[Subscription]) -> None:
     with pytest.raises(BadRequestError, match="nothing was changed"):
-        to_terms(wishes)
+        to_peer_settings(wishes)
 
 
 def test_an_update_leaves_other_folders_as_they_were() -> None:
