@@ -377,7 +377,9 @@ async def add_node(call: Call) -> Json[Outcome]:
     return json_response(Outcome("success", "Peer added successfully"))
 
 
-@routes.add("POST", f"{_ROUTE_PREFIX}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
+@routes.add(
+    "POST", f"{_ROUTE_PREFIX}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,)
+)
 @_with_console_errors
 async def remove_node(call: Call) -> Json[Outcome]:
     """Remove a peer connection."""
@@ -450,7 +452,9 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
         peer=await _requested_peer_id(call.node, query.text("node") or ""),
         direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,
         status=query.choice("status", (*STATUSES, ""), "") or None,
-        limit=min(query.integer("limit", 1, _DEFAULT_HISTORY_ROWS) or _DEFAULT_HISTORY_ROWS, MAX_LIMIT),
+        limit=min(
+            query.integer("limit", 1, _DEFAULT_HISTORY_ROWS) or _DEFAULT_HISTORY_ROWS, MAX_LIMIT
+        ),
     )
     return json_response(ClusterEvents([_to_cluster_event(row, names) for row in rows]))
 

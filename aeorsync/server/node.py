@@ -221,7 +221,10 @@ async def _start(
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
     stack.push_async_callback(blocking.run, data.repository.close)
-    configured, settings = settings, await blocking.run(apply_setting_overrides, settings, data.repository)
+    configured, settings = (
+        settings,
+        await blocking.run(apply_setting_overrides, settings, data.repository),
+    )
     bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)

@@ -1,8 +1,8 @@
 """Creates versions from the changes on an AeorDB peer, which reports unversioned states.
 
-`adopt_reported_state` runs in the writer thread and compares the reported state with the current entry, so it
-accounts for concurrent local changes. Adopting a state is idempotent, because its version already
-exists the second time.
+`adopt_reported_state` runs in the writer thread and compares the reported state with the current
+entry, so it accounts for concurrent local changes. Adopting a state is idempotent, because its
+version already exists the second time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,8 +13,8 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     absolute_target,
     context_of_change,
-    split_into_aeordb_chunks,
     file_mark,
+    split_into_aeordb_chunks,
     symlink_mark,
     union_vectors,
 )
@@ -66,7 +66,9 @@ def adopt_reported_state(draft: Draft, reported: ReportedState) -> AdoptionResul
         return _adopt_deletion(draft, reported, entry)
     context = None if entry is None else _known_context(reported, entry)
     if context is not None:
-        seen = union_vectors(context, () if reported.previous is None else reported.previous.context)
+        seen = union_vectors(
+            context, () if reported.previous is None else reported.previous.context
+        )
         return AdoptionResult(KnownState(reported.kind, reported.mark, seen))
     context = context_of_change(reported.previous, entry)
     _make_parents(draft, reported.path)

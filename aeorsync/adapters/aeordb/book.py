@@ -162,12 +162,16 @@ class AeordbStateStore:
         row = self._fetch_one("SELECT key FROM had WHERE link = ? LIMIT 1", link)
         return None if row is None else bytes(row[0])
 
-    def keys_missing_from_listing(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
+    def keys_missing_from_listing(
+        self, link: int, listing: int, after: bytes, limit: int
+    ) -> list[bytes]:
         """Return the sorted keys past ``after`` that are missing from a full listing."""
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._fetch_all(sql, link, after, listing, limit)]
 
-    def record_observed_states(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
+    def record_observed_states(
+        self, link: int, seen: Mapping[bytes, KnownState | None], listing: int
+    ) -> None:
         """Record the peer's current states, and delete the sent states that they supersede.
 
         ``seen`` has None for absent paths. ``listing`` is the number of the full listing that
@@ -223,7 +227,9 @@ class AeordbStateStore:
             last_sent, acked = self._response_numbers(link)
             if not states:
                 return last_sent
-            database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, last_sent + 1, acked))
+            database.execute(
+                "INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", (link, last_sent + 1, acked)
+            )
             for key, had in states.items():
                 state = (had.mark, _pack(had.context))
                 database.execute(
@@ -249,7 +255,9 @@ class AeordbStateStore:
             turn = min(turn, _MAX_RESPONSE_NUMBER)
             turns = (link, max(last_sent, turn), turn)
             database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
-            database.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
+            database.execute(
+                "UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn)
+            )
 
     def mark_sent_states_uncertain(self) -> None:
         """Mark all sent states as uncertain, after a peer did not get all requested chunks."""

@@ -24,7 +24,12 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import ReportedState, adopt_reported_state, assemble_content, aeordb_mark_of_version
+from aeorsync.adapters.aeordb.adopt import (
+    ReportedState,
+    adopt_reported_state,
+    aeordb_mark_of_version,
+    assemble_content,
+)
 from aeorsync.adapters.aeordb.book import AeordbStateStore, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
@@ -132,7 +137,9 @@ async def run_aeordb_cycle(context: AeordbContext) -> CycleReport:
         raise ConflictError(f"{text}; remove the start_time from this peer connection")
     progress = await blocking.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
-    context.acked = await blocking.run(context.state_store.last_acknowledged_response, context.link.id)
+    context.acked = await blocking.run(
+        context.state_store.last_acknowledged_response, context.link.id
+    )
     response, is_listing = await request_changes(context, progress)
     if is_listing:
         progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
@@ -187,7 +194,9 @@ async def _apply_unlisted_deletions(
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = progress.listing
-    while keys := await blocking.run(context.state_store.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(
+        context.state_store.keys_missing_from_listing, link, listing, after, MAX_BATCH_PATHS
+    ):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
         report = await _apply_batch(context, gone, wanted, progress, report)
@@ -210,7 +219,9 @@ async def _apply_unreported_deletions(
     live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.state_store, context.link.id
-    while keys := await blocking.run(book.keys_sent_up_to, link, context.acked, after, MAX_BATCH_PATHS):
+    while keys := await blocking.run(
+        book.keys_sent_up_to, link, context.acked, after, MAX_BATCH_PATHS
+    ):
         after = keys[-1]
         observed = await blocking.run(book.observed_states, link, keys)
         gone = [key for key in keys if key not in observed and from_key(key) not in live]
@@ -294,11 +305,17 @@ async def _is_listing(
     if await blocking.run(_lists_known_path, context, response):
         return True
     is_odd = context.is_first or all(map(is_aeordb_internal, _added_paths(response)))
-    sample = await blocking.run(context.state_store.any_observed_key, context.link.id) if is_odd else None
+    sample = (
+        await blocking.run(context.state_store.any_observed_key, context.link.id)
+        if is_odd
+        else None
+    )
     if sample is None:
         return False
     path = from_key(sample)
-    there = await context.remote.diff(None, current, [_GLOB_SPECIAL_CHARACTERS.sub(r"\\\g<0>", path)])
+    there = await context.remote.diff(
+        None, current, [_GLOB_SPECIAL_CHARACTERS.sub(r"\\\g<0>", path)]
+    )
     return path not in _added_paths(there)
 
 
@@ -313,7 +330,9 @@ def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     paths = _added_paths(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
-        if context.state_store.observed_states(context.link.id, keys) or context.state_store.sent_states(context.link.id, keys):
+        if context.state_store.observed_states(
+            context.link.id, keys
+        ) or context.state_store.sent_states(context.link.id, keys):
             return True
     return False
 
@@ -408,7 +427,9 @@ def _to_reported_state(
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
         raise BadRequestError("the target of the symlink is empty, too long or not printable")
-    return ReportedState(path, symlink_mark(path, target), Kind.SYMLINK, target=target, previous=observed), None
+    return ReportedState(
+        path, symlink_mark(path, target), Kind.SYMLINK, target=target, previous=observed
+    ), None
 
 
 def _last_certain_state(
@@ -548,7 +569,9 @@ def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
         repository.receive_chunks([compress_chunk(name, data) for name, data in chunks.items()])
 
 
-def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _FileChunks], str | None]) -> None:
+def _reject_changes(
+    part: AeordbBatch, why: Callable[[ReportedState, _FileChunks], str | None]
+) -> None:
     kept: list[ReportedState] = []
     for reported in part.new_changes:
         file = part.ids.get(to_key(reported.path))

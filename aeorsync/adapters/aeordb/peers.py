@@ -198,7 +198,9 @@ class AeordbPeers:
         """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         reject_shared_store(self._repository.store)
         since = request.since
-        pullers = AeordbPullerResolver(links, rights, self._book, PeerConnectionStore(self._repository))
+        pullers = AeordbPullerResolver(
+            links, rights, self._book, PeerConnectionStore(self._repository)
+        )
         puller = await pullers.find(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.scope)
         if not puller.is_ready:
@@ -290,7 +292,9 @@ class _PageFiller:
         self._book.clear_pending(self._link, self._in_sync)
         return self._book.record_sent_states(self._link, self._sent, now_ms)
 
-    def _state_to_send(self, key: bytes, entry: Entry | None, observed: KnownState | None) -> KnownState | None:
+    def _state_to_send(
+        self, key: bytes, entry: Entry | None, observed: KnownState | None
+    ) -> KnownState | None:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
         visible = None if entry is None else visible_versions(entry)
         if entry is None or visible is None or not visible.is_live:
@@ -302,7 +306,9 @@ class _PageFiller:
         if is_alone and observed is not None and covers(observed.context, version.dot):
             return None
         context = union_vectors(version.vector, (version.dot,))
-        return KnownState(version.kind, aeordb_mark_of_version(self._repository, from_key(key), version), context)
+        return KnownState(
+            version.kind, aeordb_mark_of_version(self._repository, from_key(key), version), context
+        )
 
 
 # Identifying the sender of a request
@@ -351,7 +357,9 @@ class AeordbPullerResolver:
                 await blocking.run(self.state_store.record_acknowledgement, link.record.id, 0)
                 return await self._pull_and_describe(link)
         records = [link.record for link in links]
-        records = await blocking.run(_possible_aeordb_peers, records, self.state_store, self.connection_store)
+        records = await blocking.run(
+            _possible_aeordb_peers, records, self.state_store, self.connection_store
+        )
         given = self._scope_of(records)
         if await blocking.run(_any_resolves_to, request.host, records):
             _log.info(
@@ -385,7 +393,9 @@ async def _pull_first(link: PeerConnection) -> bool:
 
 
 def _possible_aeordb_peers(
-    records: Sequence[PeerConnectionRecord], book: AeordbStateStore, links_book: PeerConnectionStore
+    records: Sequence[PeerConnectionRecord],
+    book: AeordbStateStore,
+    links_book: PeerConnectionStore,
 ) -> list[PeerConnectionRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
 

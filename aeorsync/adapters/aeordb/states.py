@@ -36,7 +36,9 @@ AEORDB_CHUNK_SIZE: Final = 262_144
 ABSENT_MARK: Final = b""
 """The mark of a path at which nothing exists."""
 
-_INTERNAL_TOP_LEVEL_NAMES: Final = frozenset({".aeordb-system", ".aeordb-config", ".aeordb-conflicts"})
+_INTERNAL_TOP_LEVEL_NAMES: Final = frozenset(
+    {".aeordb-system", ".aeordb-config", ".aeordb-conflicts"}
+)
 _INTERNAL_NAMES: Final = frozenset({".aeordb-indexes", ".aeordb-logs", ".aeordb-permissions"})
 INTERNAL_PATHS: Final = Globs.parse(
     [f"/{name}{below}" for name in _INTERNAL_TOP_LEVEL_NAMES for below in ("", "/**")]
@@ -170,7 +172,9 @@ def parse_token(text: str) -> PullToken | None:
     if parse_hex(rest) is None:
         return None
     try:
-        link, turn = _TOKEN_NUMBERS.unpack(bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size]))
+        link, turn = _TOKEN_NUMBERS.unpack(
+            bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size])
+        )
     except ValueError:
         return None
     return PullToken(link, min(turn, (1 << 63) - 1), rest, given)

@@ -240,7 +240,9 @@ class RemoteAdmin:
                 # Change the role first, because the node's settings may forbid it.
                 if role := _role_changes(change):
                     await blocking.await_result(member.roles.change(member.node_id, role))
-                await blocking.run(save_setting_overrides, self._given, self._node.repository, values)
+                await blocking.run(
+                    save_setting_overrides, self._given, self._node.repository, values
+                )
                 self.token = str(values.get("cluster_token", self.token))
                 if change.cluster_sync_interval_seconds is not None:
                     member.set_sync_interval(change.cluster_sync_interval_seconds)
@@ -313,7 +315,9 @@ def apply_setting_overrides(settings: Settings, repository: Repository) -> Setti
     return msgspec.structs.replace(settings, **{name: both[0] for name, both in held.items()})
 
 
-def save_setting_overrides(settings: Settings, repository: Repository, values: dict[str, object]) -> None:
+def save_setting_overrides(
+    settings: Settings, repository: Repository, values: dict[str, object]
+) -> None:
     """Store overrides for settings atomically. Blocking, and durable on return.
 
     ``settings`` holds the node's startup values. ``values`` is keyed by their field names.

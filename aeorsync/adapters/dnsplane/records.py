@@ -11,8 +11,8 @@ and value, so a node that sends it back updates the existing file instead of cre
 since. Each node has its own author mark (`core.dots`), so every node of the cluster knows the
 author of every version.
 
-`SnapshotTracker` tracks the last snapshot of each dnsplane node, and numbers the snapshots that this node
-sends.
+`SnapshotTracker` tracks the last snapshot of each dnsplane node, and numbers the snapshots that
+this node sends.
 """
 
 import re
@@ -59,7 +59,9 @@ MAX_NAME: Final = 200
 """The maximum length of a node ID."""
 _SENDERS: Final = LocalRecordMap("cluster port senders", msgpack_encoding(tuple[int, int]))
 """The number and the time of the last snapshot of each node."""
-_OWN_LAST_SNAPSHOT: Final = LocalRecord("cluster port own", "last", msgpack_encoding(tuple[bytes, int]))
+_OWN_LAST_SNAPSHOT: Final = LocalRecord(
+    "cluster port own", "last", msgpack_encoding(tuple[bytes, int])
+)
 """The folder mark and sequence number of this node's last snapshot."""
 _log = get_logger(__name__)
 
@@ -88,7 +90,11 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
         raise BadRequestError(f"a record has at most {MAX_RECORD} bytes; one has {len(plain)}")
     identity_values = [fields.get(fact) for fact in _IDENTITY_FIELDS]
     identity = plain if identity_values[-1] is None else msgspec.json.encode(identity_values)
-    words = [_UNSAFE_NAME_CHARACTERS.sub("_", one).strip("._") for one in identity_values[:2] if isinstance(one, str)]
+    words = [
+        _UNSAFE_NAME_CHARACTERS.sub("_", one).strip("._")
+        for one in identity_values[:2]
+        if isinstance(one, str)
+    ]
     start = "-".join(word for word in words if word)[:_MAX_NAME_STEM] or "record"
     return plain, identity, f"{start}-{blake3(identity).hexdigest(6)}{_SUFFIX}"
 

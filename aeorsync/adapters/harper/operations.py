@@ -114,7 +114,10 @@ async def remove_node(call: Call, operation: RemoveNode) -> Done:
 
 async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
     """Replace this node's peer connections with connections to the given nodes."""
-    all_terms = [(one, _requested_node_name(one), to_peer_settings(one.subscriptions)) for one in operation.connections]
+    all_terms = [
+        (one, _requested_node_name(one), to_peer_settings(one.subscriptions))
+        for one in operation.connections
+    ]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
     for one, name, terms in all_terms:
@@ -445,7 +448,9 @@ def to_peer_settings(subscriptions: Sequence[Subscription] | None) -> PeerSettin
             " changed"
         )
     direction = directions.pop() or Direction.BOTH
-    return PeerSettings(sync_paths=[*map(_glob, subscriptions)], direction=direction.value)
+    return PeerSettings(
+        sync_paths=[*map(_subscription_to_glob, subscriptions)], direction=direction.value
+    )
 
 
 def to_subscriptions(
@@ -464,10 +469,10 @@ def merge_subscriptions(
     before: Iterable[Subscription] | None, updates: Iterable[Subscription]
 ) -> list[Subscription]:
     """Merge subscriptions. A new subscription replaces an old one for the same folder."""
-    return [*{_glob(one): one for one in (*(before or ()), *updates)}.values()]
+    return [*{_subscription_to_glob(one): one for one in (*(before or ()), *updates)}.values()]
 
 
-def _glob(one: Subscription) -> str:
+def _subscription_to_glob(one: Subscription) -> str:
     """Return the glob of a subscription."""
     if one.path:
         return one.path
@@ -482,7 +487,11 @@ def _glob(one: Subscription) -> str:
 
 def _glob_to_subscription(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
     names = glob.removesuffix(_SUBTREE_GLOB).split("/")
-    if glob.endswith(_SUBTREE_GLOB) and len(names) == 3 and _GLOB_CHARACTERS.isdisjoint("".join(names)):  # noqa: PLR2004
+    if (
+        glob.endswith(_SUBTREE_GLOB)
+        and len(names) == 3
+        and _GLOB_CHARACTERS.isdisjoint("".join(names))
+    ):  # noqa: PLR2004
         _, database, table = names
         return Subscription(database=database, table=table, subscribe=subscribe, publish=publish)
     return Subscription(path=glob, subscribe=subscribe, publish=publish)

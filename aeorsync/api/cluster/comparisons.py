@@ -180,7 +180,9 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     if len(request.files) > MAX_PER_REQUEST:
         raise TooLargeError(f"one request names at most {MAX_PER_REQUEST} files")
     return json_response(
-        await fetch_requested_versions(call.node.repository, call.node.member.content_fetcher, request.files)
+        await fetch_requested_versions(
+            call.node.repository, call.node.member.content_fetcher, request.files
+        )
     )
 
 

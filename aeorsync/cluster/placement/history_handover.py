@@ -2,7 +2,8 @@
 
 Replication gives every node the list of these versions, but not their contents. A node has only
 the contents that it received while they were current. The leaving node therefore asks which
-versions the other node can read, has it fetch the rest (`fetch_requested_versions`), and asks again.
+versions the other node can read, has it fetch the rest (`fetch_requested_versions`), and asks
+again.
 
 Folders that limit their copies are not handled here, because their nodes fetch the version history
 themselves (`cluster.placement.rebalancer`).
@@ -13,7 +14,11 @@ from collections.abc import Sequence
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations, find_contents
+from aeorsync.cluster.placement.holdings import (
+    MAX_PER_REQUEST,
+    StorageConfirmations,
+    find_contents,
+)
 from aeorsync.cluster.placement.survey import SurplusFile, iter_stored_old_versions
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import parse_hash

@@ -6,7 +6,8 @@ it and it has just read all of the file's bytes. Dropping is the only step that 
 these rules apply:
 
     a node confirms a file     if it was about to drop the file, it stops dropping files; it then
-                               reads the file, and drops none in that partition for `RETENTION_PROMISE_S`
+                               reads the file, and drops none in that partition for
+                               `RETENTION_PROMISE_S`
     a node drops a file        the confirmations are at most `CONFIRMATION_LIFETIME_S` old
     the placement changes      the release ends immediately
 
@@ -117,7 +118,9 @@ class StorageConfirmations:
         released.restrict_to(one.fingerprint for one in confirmed)
         self.has_surplus |= len(confirmed) < len(surplus)
         _log.info(
-            "confirmations requested for surplus files", spare=len(surplus), confirmed=len(released)
+            "confirmations requested for surplus files",
+            spare=len(surplus),
+            confirmed=len(released),
         )
         return released
 
@@ -155,11 +158,16 @@ class StorageConfirmations:
 
         def is_fresh() -> bool:
             slept_s = (self._wall.now_ms() - began_ms) / 1000
-            return self._wall.monotonic() - began < CONFIRMATION_LIFETIME_S and 0 <= slept_s < CONFIRMATION_LIFETIME_S
+            return (
+                self._wall.monotonic() - began < CONFIRMATION_LIFETIME_S
+                and 0 <= slept_s < CONFIRMATION_LIFETIME_S
+            )
 
         return is_fresh
 
-    async def files_confirmed_by_holders(self, surplus: Sequence[SurplusFile]) -> list[SurplusFile]:
+    async def files_confirmed_by_holders(
+        self, surplus: Sequence[SurplusFile]
+    ) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
         holders = await blocking.run(self._required_holders, surplus)
         self.unobtainable_versions = {one for one in surplus if one.is_past and one not in holders}
@@ -173,7 +181,9 @@ class StorageConfirmations:
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
-    def _required_holders(self, surplus: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
+    def _required_holders(
+        self, surplus: Sequence[SurplusFile]
+    ) -> dict[SurplusFile, tuple[int, ...]]:
         """Return the nodes that must confirm each file, omitting files with too few nodes."""
         found: dict[SurplusFile, tuple[int, ...]] = {}
         for one in surplus:
@@ -183,7 +193,9 @@ class StorageConfirmations:
                 found[one] = nodes
         return found
 
-    async def files_confirmed_by(self, node_id: int, files: Sequence[SurplusFile]) -> set[SurplusFile]:
+    async def files_confirmed_by(
+        self, node_id: int, files: Sequence[SurplusFile]
+    ) -> set[SurplusFile]:
         """Return those files that a node keeps; it reads them first."""
         kept: set[SurplusFile] = set()
         sized = ((one, one.content.size) for one in files)

@@ -202,7 +202,9 @@ class Departure:
         confirmed: str | None = None
         while True:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._state_changed.wait(), POLL_S if self._state.leaving else None)
+                await asyncio.wait_for(
+                    self._state_changed.wait(), POLL_S if self._state.leaving else None
+                )
             self._state_changed.clear()
             if not await blocking.run(self._is_leaving):
                 self._state, confirmed = NOT_LEAVING, None
@@ -304,7 +306,9 @@ class Departure:
         found: list[int] = []
         for node in sorted(others):
             has_tree = await self._node_has_trees(node, [head.root.hex()])
-            has_all = (node in taken or has_tree) and await self._node_has_trees(node, snapshot_roots)
+            has_all = (node in taken or has_tree) and await self._node_has_trees(
+                node, snapshot_roots
+            )
             # Two leaving nodes could rely on each other. But the changes that the peer pulled
             # include this node's leaving flag, so whichever node checks last sees the other's
             # flag.
@@ -393,7 +397,9 @@ class FileHandover:
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
         while (
-            len(self._left) > max_left and now() < until and await blocking.run(self._is_placement_unchanged)
+            len(self._left) > max_left
+            and now() < until
+            and await blocking.run(self._is_placement_unchanged)
         ):
             is_whole = await self._confirm_batch() and is_whole
         return is_whole and len(self._left) <= max_left
@@ -402,7 +408,11 @@ class FileHandover:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
     def _queue_files(self, spare: Collection[SurplusFile]) -> None:
-        fresh = [one for one in spare if one not in self._left and one.fingerprint not in self._confirmed]
+        fresh = [
+            one
+            for one in spare
+            if one not in self._left and one.fingerprint not in self._confirmed
+        ]
         self._left.update(dict.fromkeys(fresh))
         self._adjust_totals(fresh, 1)
 
@@ -450,8 +460,8 @@ class RemoteVerification:
 
     A node's index may list a file that has not been read for years and is no longer readable.
     While two nodes have everything, each can repair the other. A node that leaves a single node
-    behind therefore has that node read every byte first (`StorageConfirmations.confirm_stored_files`), which takes as long
-    as reading its disk.
+    behind therefore has that node read every byte first
+    (`StorageConfirmations.confirm_stored_files`), which takes as long as reading its disk.
 
     The same applies while any folder limits its copies. Another folder may have had its limit
     removed, and the other nodes acknowledge changes and have equal trees long before they have its

@@ -20,7 +20,12 @@ import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, StorageConfirmations
-from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, iter_missing_old_versions, scan_placement
+from aeorsync.cluster.placement.survey import (
+    SurveyResult,
+    is_stored_locally,
+    iter_missing_old_versions,
+    scan_placement,
+)
 from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Availability
@@ -92,7 +97,9 @@ NO_MOVES: Final = Moves()
 class Rebalancer:
     """Fetches the content that the placement assigns to this node. Belongs to one event loop."""
 
-    def __init__(self, holdings: StorageConfirmations, source: ContentFetcher, replace_after_s: float) -> None:
+    def __init__(
+        self, holdings: StorageConfirmations, source: ContentFetcher, replace_after_s: float
+    ) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._links = holdings.links
@@ -154,7 +161,9 @@ class Rebalancer:
 
     def _are_files_still_missing(self) -> bool:
         """Whether the first files that were missing still are; clients may send them. Blocking."""
-        return not any(is_stored_locally(self._repository, content) for content in self._last_scan[1])
+        return not any(
+            is_stored_locally(self._repository, content) for content in self._last_scan[1]
+        )
 
     def _read_placement_state(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""

@@ -104,7 +104,9 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
             ]
 
 
-def iter_missing_old_versions(repository: Repository) -> Generator[dict[Content, bytes], None, None]:
+def iter_missing_old_versions(
+    repository: Repository,
+) -> Generator[dict[Content, bytes], None, None]:
     """Yield the deleted files and old versions that are missing locally, each with a key.
 
     Only folders that limit their copies are included, and evicted versions are left out. The

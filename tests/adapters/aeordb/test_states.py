@@ -10,12 +10,12 @@ from aeorsync.adapters.aeordb.states import (
     AEORDB_CHUNK_SIZE,
     KnownState,
     absolute_target,
-    split_into_aeordb_chunks,
     find_state_context,
     format_token,
     is_aeordb_internal,
-    symlink_mark,
     parse_token,
+    split_into_aeordb_chunks,
+    symlink_mark,
     union_vectors,
 )
 from aeorsync.core.paths import TreePath

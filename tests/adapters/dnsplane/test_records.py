@@ -7,7 +7,12 @@ import msgspec
 import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, SnapshotTracker, import_snapshot
+from aeorsync.adapters.dnsplane.records import (
+    FOLDER,
+    RecordFiles,
+    SnapshotTracker,
+    import_snapshot,
+)
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes import operations

@@ -12,8 +12,8 @@ from aeorsync.adapters.harper.operations import (
     delete_routes,
     get_routes,
     merge_subscriptions,
-    to_subscriptions,
     to_peer_settings,
+    to_subscriptions,
 )
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.errors import BadRequestError

@@ -53,7 +53,9 @@ class Story:
 
     async def asks(self, node: PlacedNode) -> bool:
         """Return whether a node confirms that it holds the file."""
-        reply = await node.holdings.confirm_stored_files([HeldFile(self.path, self.content.hash.hex())])
+        reply = await node.holdings.confirm_stored_files(
+            [HeldFile(self.path, self.content.hash.hex())]
+        )
         return reply.held == [0]
 
     def has(self, released: DroppableFiles) -> bool:

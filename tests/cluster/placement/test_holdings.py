@@ -7,7 +7,11 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.placement import holdings
-from aeorsync.cluster.placement.holdings import RETENTION_PROMISE_S, CONFIRMATION_LIFETIME_S, StorageConfirmations
+from aeorsync.cluster.placement.holdings import (
+    CONFIRMATION_LIFETIME_S,
+    RETENTION_PROMISE_S,
+    StorageConfirmations,
+)
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
@@ -186,4 +190,6 @@ async def test_incomplete_snapshot_tree_does_not_block_other_confirmations(
         holdings, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"}
     )
     files = [HeldFile("/a", content_hash(body).hex()) for body in (b"then", b"a")]
-    assert (await StorageConfirmations(ours, dict, FakeClock()).confirm_stored_files(files)).held == [1]
+    assert (
+        await StorageConfirmations(ours, dict, FakeClock()).confirm_stored_files(files)
+    ).held == [1]

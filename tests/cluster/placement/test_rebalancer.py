@@ -119,7 +119,9 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_record, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
-    keeper = Rebalancer(StorageConfirmations(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
+    keeper = Rebalancer(
+        StorageConfirmations(ours, dict, FakeClock()), ContentFetcher(ours, list), 600
+    )
     file = FileState(memory_repository().store_bytes(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 

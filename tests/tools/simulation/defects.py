@@ -147,7 +147,9 @@ DEFECTS: dict[str, Defect] = {
     "moves data before the clocks agree": _patched(
         PeerConnection, "apply_clock_check", lambda *_: True
     ),
-    "confirms what another process drops": _patched(StorageConfirmations, "_end_release", _end_own_release),
+    "confirms what another process drops": _patched(
+        StorageConfirmations, "_end_release", _end_own_release
+    ),
     "leaves with what only it has": _patched(FileHandover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",

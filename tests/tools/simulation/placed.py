@@ -177,7 +177,9 @@ class PlacedWire(Wire):
 
         async def answer() -> bytes:
             if path == "/sync/fetch-past":
-                fetched = await fetch_requested_versions(self._to.repository, self._to.source, request.files)
+                fetched = await fetch_requested_versions(
+                    self._to.repository, self._to.source, request.files
+                )
                 return msgspec.json.encode(fetched)
             whole = self._to.holdings.complete_trees(request.trees)
             reply = await self._to.holdings.confirm_stored_files(request.files)
