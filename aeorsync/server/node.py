@@ -25,8 +25,8 @@ import uvloop
 from blake3 import blake3
 
 from aeorsync import __version__
-from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbPeers
+from aeorsync.adapters.aeordb.state_store import FILE_NAME, AeordbStateStore
 from aeorsync.adapters.dnsplane.port import ClusterPort, apply_setting_overrides
 from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports

@@ -1,7 +1,7 @@
 """What speaks with peers that tell no versions, for nodes of tests."""
 
-from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbPeers
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock

@@ -30,8 +30,8 @@ from aeorsync.adapters.aeordb.adopt import (
     aeordb_mark_of_version,
     assemble_content,
 )
-from aeorsync.adapters.aeordb.book import AeordbStateStore, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore, PullProgress, SentState
 from aeorsync.adapters.aeordb.states import (
     ABSENT_MARK,
     KnownState,

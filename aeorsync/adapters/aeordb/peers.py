@@ -20,8 +20,8 @@ AeorDB node does not send its ID, so this node identifies it as follows:
 
 The response contains what the peer lacks, not what came from the peer. It has the paths that
 changed here since the last request, and paths that were sent earlier but not applied, if they
-differ from the peer's known state (`adapters.aeordb.book`). States are recorded before they are
-sent, so they do not count as the peer's own changes when it reports them later.
+differ from the peer's known state (`adapters.aeordb.state_store`). States are recorded before they
+are sent, so they do not count as the peer's own changes when it reports them later.
 """
 
 import asyncio
@@ -35,9 +35,9 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import aeordb_mark_of_version
-from aeorsync.adapters.aeordb.book import AeordbStateStore, reject_shared_store
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore, reject_shared_store
 from aeorsync.adapters.aeordb.states import (
     ABSENT_MARK,
     INTERNAL_PATHS,

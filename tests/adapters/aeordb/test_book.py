@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.adapters.aeordb.book import AeordbStateStore
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.errors import CorruptError, UnavailableError
 
 

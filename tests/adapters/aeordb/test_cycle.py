@@ -12,10 +12,10 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.cycle import DEFER_MS, AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.remote import AeordbDiff
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.adapters.aeordb.states import parse_token
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.records import PeerConnectionRecord

@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
-from aeorsync.adapters.aeordb.book import AeordbStateStore
 from aeorsync.adapters.aeordb.peers import AeordbSession
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.cluster.links.status import PeerPresence
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ClockEstimate
