@@ -202,7 +202,7 @@ class Packs:
         return StoredChunk(name, location.codec, location.size, data)
 
     def read_all(
-        self, places: Mapping[bytes, Location]
+        self, locations: Mapping[bytes, Location]
     ) -> tuple[dict[bytes, StoredChunk], set[bytes]]:
         """Return unverified chunks at many locations, and the ids of unreadable ones.
 
@@ -212,7 +212,7 @@ class Packs:
         """
         read: dict[bytes, StoredChunk] = {}
         failed: set[bytes] = set()
-        for run in runs(places):
+        for run in runs(locations):
             whole = self._read_run(run) if len(run) > 1 else b""
             if whole:
                 first = run[0][1].at
@@ -228,10 +228,10 @@ class Packs:
                     failed.add(name)
         return read, failed
 
-    def ranges(self, places: Mapping[bytes, Location]) -> dict[bytes, ChunkRange]:
+    def ranges(self, locations: Mapping[bytes, Location]) -> dict[bytes, ChunkRange]:
         """Return the ranges at some locations, without those whose pack cannot be opened."""
         found: dict[bytes, ChunkRange] = {}
-        for name, at in places.items():
+        for name, at in locations.items():
             with suppress(OSError):
                 handle = self._handle(at.pack)
                 found[name] = ChunkRange(handle, at.at, at.stored, at.size, at.codec)
@@ -369,11 +369,11 @@ def _identity(folder: Path) -> tuple[int, int]:
     return found.st_dev, found.st_ino
 
 
-def runs(places: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Location]]]:
+def runs(locations: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Location]]]:
     """Group chunks into runs of neighbours in one pack, to be read in one call each."""
     run: list[tuple[bytes, Location]] = []
     start = end = pack = 0
-    for item in sorted(places.items(), key=lambda item: (item[1].pack, item[1].at)):
+    for item in sorted(locations.items(), key=lambda item: (item[1].pack, item[1].at)):
         at = item[1]
         is_next = at.pack == pack and 0 <= at.at - end <= _MAX_GAP
         if run and not (is_next and at.at + at.stored - start <= _MAX_RUN):
@@ -417,9 +417,9 @@ class Pending:
     stored. All writes are then rejected until the node is restarted.
     """
 
-    def __init__(self, packs: Packs, wall: WallClock, room: DiskSpace) -> None:
+    def __init__(self, packs: Packs, wall: WallClock, disk_space: DiskSpace) -> None:
         self._packs = packs
-        self._room = room
+        self._room = disk_space
         self._wall = wall
         self._places: dict[bytes, Location] = {}
         self.size = 0  # stored bytes of all pending chunks
@@ -447,22 +447,22 @@ class Pending:
     def packs(self) -> set[int]:
         """Numbers of the packs with pending chunks. The caller holds `put_lock`."""
         with self._lock:
-            return {place.pack for place in self._places.values()}
+            return {location.pack for location in self._places.values()}
 
     def put(self, chunks: Sequence[StoredChunk]) -> None:
         """Append chunks. Raises `UnavailableError` if the write fails."""
         with self.put_lock:
             try:
-                places = self._packs.append(chunks)
+                locations = self._packs.append(chunks)
             except OSError as error:
                 if is_full(error):
                     self._room.record_full_disk()
                 raise disk_write_error(error) from error
             with self._lock:
-                for chunk, place in zip(chunks, places, strict=True):
+                for chunk, location in zip(chunks, locations, strict=True):
                     self._forget(chunk.id)
-                    self._places[chunk.id] = place
-                    self.size += place.stored
+                    self._places[chunk.id] = location
+                    self.size += location.stored
 
     def drop(self, names: Collection[bytes]) -> None:
         """Remove chunks that are indexed now."""
@@ -470,17 +470,17 @@ class Pending:
             for name in names:
                 self._forget(name)
 
-    def lose(self, places: Mapping[bytes, Location]) -> None:
+    def lose(self, locations: Mapping[bytes, Location]) -> None:
         """Remove chunks that cannot be read, except those that were put again elsewhere."""
         with self._lock:
-            for name, place in places.items():
-                if self._places.get(name) == place:
+            for name, location in locations.items():
+                if self._places.get(name) == location:
                     self._forget(name)
 
     def _forget(self, name: bytes) -> None:
-        place = self._places.pop(name, None)
-        if place is not None:
-            self.size -= place.stored
+        location = self._places.pop(name, None)
+        if location is not None:
+            self.size -= location.stored
 
     @property
     def is_refusing(self) -> bool:
@@ -490,10 +490,10 @@ class Pending:
     def sync(self) -> dict[bytes, Location]:
         """Make all pending chunks durable and return them; see `sync_packs`."""
         with self._lock:
-            places = dict(self._places)
-        if places:
+            locations = dict(self._places)
+        if locations:
             self.sync_packs()
-        return places
+        return locations
 
     def sync_packs(self) -> None:
         """Make every append durable. The caller holds the write lock.
@@ -538,8 +538,8 @@ class Pending:
             for chunks in batch_by_size(
                 self._read_back(), lambda one: len(one.data), _BATCH_BYTES
             ):
-                places = self._packs.append(chunks)
-                moved.update((c.id, at) for c, at in zip(chunks, places, strict=True))
+                locations = self._packs.append(chunks)
+                moved.update((c.id, at) for c, at in zip(chunks, locations, strict=True))
             self._packs.sync()
         except CorruptError as error:
             self._is_lost = True
@@ -562,7 +562,7 @@ class Pending:
 
     def _read_back(self) -> Iterator[StoredChunk]:
         """Yield all pending chunks, each checked."""
-        for name, place in list(self._places.items()):
-            chunk = self._packs.read(name, place)
+        for name, location in list(self._places.items()):
+            chunk = self._packs.read(name, location)
             unpack(chunk)
             yield chunk
