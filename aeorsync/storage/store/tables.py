@@ -123,7 +123,7 @@ class Records:
         rows = self._database.rows(
             "SELECT name, value, sum FROM notes WHERE space = ? ORDER BY name", (space,)
         )
-        return {name: check_note(space, name, value, kept) for name, value, kept in rows}
+        return {name: check_note(space, name, value, checksum) for name, value, checksum in rows}
 
     @may_use_reserve
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
@@ -172,8 +172,8 @@ class Records:
             self._kept,
             [key for (key,) in rows("SELECT key FROM conflicts")],
             {
-                (space, name): check_note(space, name, value, kept)
-                for space, name, value, kept in rows("SELECT space, name, value, sum FROM notes")
+                (space, name): check_note(space, name, value, checksum)
+                for space, name, value, checksum in rows("SELECT space, name, value, sum FROM notes")
                 if space not in {UNREADABLE_CHUNKS.space, "packs"}
                 and (space, name) not in _INTERNAL_NOTES
             },
@@ -211,9 +211,9 @@ class Records:
         database = self._database
         structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
         found = [("database", str(text)) for (text,) in structure if text != "ok"]
-        for space, name, value, kept in database.rows("SELECT space, name, value, sum FROM notes"):
+        for space, name, value, checksum in database.rows("SELECT space, name, value, sum FROM notes"):
             try:
-                check_note(space, name, value, kept)
+                check_note(space, name, value, checksum)
             except CorruptError:
                 found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
         changes = list(_damaged_changes(database))
@@ -324,16 +324,16 @@ def write_head(db: sqlite3.Connection, head: Head) -> None:
     write_note(db, *HEAD.row(head))
 
 
-def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
+def write_answers(db: sqlite3.Connection, responses: dict[bytes, bytes]) -> None:
     """Add stored responses, and remove the oldest beyond `MAX_RESPONSE_BYTES` bytes.
 
     The number of a response is the cumulative size of all responses up to and including it. Its
     difference from the newest number is therefore the number of bytes stored after it.
     """
-    if not answers:
+    if not responses:
         return
     (end,) = db.execute("SELECT coalesce(max(number), 0) FROM answers").fetchone()
-    for name, value in answers.items():
+    for name, value in responses.items():
         end += RESPONSE_OVERHEAD + len(value)
         db.execute(
             "REPLACE INTO answers (number, name, value) VALUES (?, ?, ?)", (end, name, value)
@@ -360,9 +360,9 @@ def number_sum(name: bytes, number: int) -> int:
     return zlib.crc32(name, zlib.crc32(b"%d" % number))
 
 
-def check_note(space: str, name: str, value: object, kept: object) -> bytes:
+def check_note(space: str, name: str, value: object, checksum: object) -> bytes:
     """Return the value of a local record; raise `CorruptError` if it is damaged."""
-    if isinstance(value, bytes) and (kept is None or kept == note_sum(space, name, value)):
+    if isinstance(value, bytes) and (checksum is None or checksum == note_sum(space, name, value)):
         return value
     raise CorruptError(f"a record of the database ({space}) is damaged; {REMEDY}")
 
@@ -374,15 +374,15 @@ def _damaged_changes(database: Database) -> Iterator[int]:
         (after, _PAGE),
     ):
         after = rows[-1][0]
-        for *values, kept in rows:
-            if kept is not None and change_sum(Change(*values)) != kept:
+        for *values, checksum in rows:
+            if checksum is not None and change_sum(Change(*values)) != checksum:
                 yield values[0]
 
 
 def _damaged_numbers(database: Database, query: str) -> Iterator[Any]:
-    for name, number, kept in database.rows(query):
+    for name, number, checksum in database.rows(query):
         is_sound = isinstance(name, bytes) and isinstance(number, int)
-        if not is_sound or (kept is not None and number_sum(name, number) != kept):
+        if not is_sound or (checksum is not None and number_sum(name, number) != checksum):
             yield name
 
 
