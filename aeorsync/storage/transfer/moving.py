@@ -87,8 +87,8 @@ class Move:
                 " same command again"
             )
 
-    def finish(self, leave: Callable[[], None] = lambda: None) -> None:
-        """Complete the target, then call ``leave``, which makes the source unusable.
+    def finish(self, disable_source: Callable[[], None] = lambda: None) -> None:
+        """Complete the target, then call ``disable_source``, which makes the source unusable.
 
         No other process can start using a shared source meanwhile.
 
@@ -108,7 +108,7 @@ class Move:
                         "not all records of the node reached the target, so it was not "
                         "moved, and can be started as before"
                     )
-            leave()
+            disable_source()
 
     def _has_arrived(self, rest: StoreMetadata) -> bool:
         """Whether the target returns the written metadata, so that the source may be disabled."""
@@ -175,9 +175,9 @@ class Move:
     def _copy_some(self, names: Sequence[bytes]) -> int:
         wanted = self._target.touch(names)
         found = self._source.peek([name for name in names if name in wanted])
-        sound = [chunk for chunk in found if is_intact(chunk)]
-        self._target.put_chunks(sound, are_missing=True)
-        return len(wanted) - len(sound)
+        intact = [chunk for chunk in found if is_intact(chunk)]
+        self._target.put_chunks(intact, are_missing=True)
+        return len(wanted) - len(intact)
 
     def _copy_nodes(self, progress: Progress) -> int:
         """Copy all tree nodes; return the number of damaged ones."""
@@ -185,11 +185,11 @@ class Move:
         after = b""
         while nodes := self._source.nodes(after, _NODES):
             after = max(nodes)
-            sound = {name: body for name, body in nodes.items() if node_id(body) == name}
-            missing = self._target.missing_nodes(sound)
+            intact = {name: body for name, body in nodes.items() if node_id(body) == name}
+            missing = self._target.missing_nodes(intact)
             if missing:
-                self._target.put_nodes({name: sound[name] for name in missing})
-            damaged += len(nodes) - len(sound)
+                self._target.put_nodes({name: intact[name] for name in missing})
+            damaged += len(nodes) - len(intact)
             done += len(nodes)
             progress("tree nodes", done, 0)
         return damaged
