@@ -147,7 +147,7 @@ class EmbeddedStore(Records):
     ) -> tuple[dict[bytes, int], dict[bytes, Location]]:
         """Return touch times of indexed chunks, and locations of those in missing packs."""
         rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
-        gone = self._packs.gone({pack for _, _, pack in rows})
+        gone = self._packs.missing_packs({pack for _, _, pack in rows})
         if not gone:
             return {name: touched for name, touched, _ in rows}, {}
         # Compaction may have moved them since, and removed their pack.

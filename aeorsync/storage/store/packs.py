@@ -133,7 +133,7 @@ class Packs:
         """Append chunks to the newest pack. They are readable now and durable after `sync`."""
         with self._append_lock:
             self._has_appended = True
-            if self._end >= SEAL_SIZE or self.gone([self.newest]):
+            if self._end >= SEAL_SIZE or self.missing_packs([self.newest]):
                 self._start_pack()  # data written to a removed file is lost on exit
             handle, at = self._handle(self.newest), self._end
             locations: list[Location] = []
@@ -264,7 +264,7 @@ class Packs:
         except OSError:
             return StorageOwnership.UNKNOWN
 
-    def gone(self, numbers: Collection[int]) -> set[int]:
+    def missing_packs(self, numbers: Collection[int]) -> set[int]:
         """Return those packs that are not in the folder."""
         return {number for number in numbers if not self._path(number).exists()}
 

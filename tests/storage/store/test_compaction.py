@@ -151,12 +151,12 @@ def test_chunk_moved_during_a_lookup_is_still_reported_as_present(
     store: EmbeddedStore, ask: Callable[..., set[bytes]]
 ) -> None:
     def late(numbers: set[int]) -> set[int]:
-        del store._packs.gone
+        del store._packs.missing_packs
         assert compact(store).packs == 1
-        return store._packs.gone(numbers)
+        return store._packs.missing_packs(numbers)
 
     drop(store)
-    store._packs.gone = late
+    store._packs.missing_packs = late
     assert ask(store, ids(KEPT)) == set()
     assert (has_all(store, *KEPT), LOST_CHUNKS.all(store)) == (True, {})
 
