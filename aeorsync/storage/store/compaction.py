@@ -243,7 +243,7 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
         ends |= dict.fromkeys(
             find_grown_packs(MISSING_PACKS.encoding.decode(value), packs.sizes()), sys.maxsize
         )
-    freed = packs.cut_tails(ends)
+    freed = packs.truncate_uncommitted(ends)
     if freed:
         _log.warning("the disk was full: uncommitted data was removed", freed=freed)
     return freed

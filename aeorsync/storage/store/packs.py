@@ -295,7 +295,7 @@ class Packs:
             os.ftruncate(handle.descriptor, end)
         return max(0, size - end)
 
-    def cut_tails(self, ends: Mapping[int, int]) -> int:
+    def truncate_uncommitted(self, ends: Mapping[int, int]) -> int:
         """Truncate data that earlier processes appended but did not index.
 
         ``ends`` holds the end offset of the last indexed chunk of each pack. Returns the bytes
