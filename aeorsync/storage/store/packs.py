@@ -419,7 +419,7 @@ class Pending:
 
     def __init__(self, packs: Packs, wall: WallClock, disk_space: DiskSpace) -> None:
         self._packs = packs
-        self._room = disk_space
+        self._disk_space = disk_space
         self._wall = wall
         self._places: dict[bytes, Location] = {}
         self.size = 0  # stored bytes of all pending chunks
@@ -456,7 +456,7 @@ class Pending:
                 locations = self._packs.append(chunks)
             except OSError as error:
                 if is_full(error):
-                    self._room.record_full_disk()
+                    self._disk_space.record_full_disk()
                 raise disk_write_error(error) from error
             with self._lock:
                 for chunk, location in zip(chunks, locations, strict=True):
