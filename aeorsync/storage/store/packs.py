@@ -421,7 +421,7 @@ class Pending:
         self._packs = packs
         self._disk_space = disk_space
         self._wall = wall
-        self._places: dict[bytes, Location] = {}
+        self._locations: dict[bytes, Location] = {}
         self.size = 0  # stored bytes of all pending chunks
         self._lock = threading.Lock()
         # Held from an append until its locations are recorded here. The holder can therefore
@@ -433,21 +433,21 @@ class Pending:
         self._retry_at = 0.0
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._locations)
 
     def without(self, names: Collection[bytes]) -> set[bytes]:
         """Return those ids that are not pending."""
-        return {name for name in names if name not in self._places}
+        return {name for name in names if name not in self._locations}
 
     def among(self, names: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of those chunks that are pending."""
-        return {name: at for name in names if (at := self._places.get(name)) is not None}
+        return {name: at for name in names if (at := self._locations.get(name)) is not None}
 
     @property
     def packs(self) -> set[int]:
         """Numbers of the packs with pending chunks. The caller holds `put_lock`."""
         with self._lock:
-            return {location.pack for location in self._places.values()}
+            return {location.pack for location in self._locations.values()}
 
     def put(self, chunks: Sequence[StoredChunk]) -> None:
         """Append chunks. Raises `UnavailableError` if the write fails."""
@@ -461,7 +461,7 @@ class Pending:
             with self._lock:
                 for chunk, location in zip(chunks, locations, strict=True):
                     self._forget(chunk.id)
-                    self._places[chunk.id] = location
+                    self._locations[chunk.id] = location
                     self.size += location.stored
 
     def drop(self, names: Collection[bytes]) -> None:
@@ -474,11 +474,11 @@ class Pending:
         """Remove chunks that cannot be read, except those that were put again elsewhere."""
         with self._lock:
             for name, location in locations.items():
-                if self._places.get(name) == location:
+                if self._locations.get(name) == location:
                     self._forget(name)
 
     def _forget(self, name: bytes) -> None:
-        location = self._places.pop(name, None)
+        location = self._locations.pop(name, None)
         if location is not None:
             self.size -= location.stored
 
@@ -490,7 +490,7 @@ class Pending:
     def sync(self) -> dict[bytes, Location]:
         """Make all pending chunks durable and return them; see `sync_packs`."""
         with self._lock:
-            locations = dict(self._places)
+            locations = dict(self._locations)
         if locations:
             self.sync_packs()
         return locations
@@ -548,7 +548,7 @@ class Pending:
             self._record_failure(error)
         else:
             with self._lock:
-                self._places.update({n: at for n, at in moved.items() if n in self._places})
+                self._locations.update({n: at for n, at in moved.items() if n in self._locations})
             self._failure, self._pause_s = None, _PAUSE_S
             _log.warning("the disk stores data reliably again", chunks=len(moved))
             return
@@ -562,7 +562,7 @@ class Pending:
 
     def _read_back(self) -> Iterator[StoredChunk]:
         """Yield all pending chunks, each checked."""
-        for name, location in list(self._places.items()):
+        for name, location in list(self._locations.items()):
             chunk = self._packs.read(name, location)
             unpack(chunk)
             yield chunk
