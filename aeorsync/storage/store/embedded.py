@@ -124,11 +124,11 @@ class EmbeddedStore(Records):
             self._flush_when_due()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
-        unknown = self._pending.without(ids)
+        unknown = self._pending.filter_not_pending(ids)
         return unknown.difference(self._look_up_indexed(unknown)[0]) if unknown else unknown
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
-        unknown = self._pending.without(ids)
+        unknown = self._pending.filter_not_pending(ids)
         if not unknown:
             return unknown
         now_ms = self._wall.now_ms()

@@ -435,7 +435,7 @@ class Pending:
     def __len__(self) -> int:
         return len(self._locations)
 
-    def without(self, names: Collection[bytes]) -> set[bytes]:
+    def filter_not_pending(self, names: Collection[bytes]) -> set[bytes]:
         """Return those ids that are not pending."""
         return {name for name in names if name not in self._locations}
 
