@@ -160,7 +160,7 @@ class EmbeddedStore(Records):
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
         self._check_disk()
         unknown = self.touch(ids)
-        if self._pending.among(ids):
+        if self._pending.find_locations(ids):
             self.flush()
         elif self._touched:
             with self._indexing_transaction({}):
@@ -407,7 +407,7 @@ class EmbeddedStore(Records):
 
     def _locate(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks, pending ones included."""
-        found = self._pending.among(ids)
+        found = self._pending.find_locations(ids)
         return found | self._find_in_index({name for name in ids if name not in found})
 
     def _find_in_index(self, ids: Collection[bytes]) -> dict[bytes, Location]:

@@ -439,7 +439,7 @@ class Pending:
         """Return those ids that are not pending."""
         return {name for name in names if name not in self._locations}
 
-    def among(self, names: Collection[bytes]) -> dict[bytes, Location]:
+    def find_locations(self, names: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of those chunks that are pending."""
         return {name: at for name in names if (at := self._locations.get(name)) is not None}
 
