@@ -224,7 +224,7 @@ class EmbeddedStore(Records):
         """
         if locations and not is_lost(self._packs.place()):
             raise UnavailableError(f"{_PACKS_MISSING}; nothing was changed")
-        self._pending.lose(locations)
+        self._pending.drop_unreadable(locations)
         with self._database.transaction() as db:
             # A chunk that is at another location by now stays in the index.
             db.executemany(

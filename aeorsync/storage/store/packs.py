@@ -470,7 +470,7 @@ class Pending:
             for name in names:
                 self._forget(name)
 
-    def lose(self, locations: Mapping[bytes, Location]) -> None:
+    def drop_unreadable(self, locations: Mapping[bytes, Location]) -> None:
         """Remove chunks that cannot be read, except those that were put again elsewhere."""
         with self._lock:
             for name, location in locations.items():
