@@ -460,7 +460,7 @@ class Pending:
                 raise disk_write_error(error) from error
             with self._lock:
                 for chunk, location in zip(chunks, locations, strict=True):
-                    self._forget(chunk.id)
+                    self._remove_chunk(chunk.id)
                     self._locations[chunk.id] = location
                     self.size += location.stored
 
@@ -468,16 +468,16 @@ class Pending:
         """Remove chunks that are indexed now."""
         with self._lock:
             for name in names:
-                self._forget(name)
+                self._remove_chunk(name)
 
     def drop_unreadable(self, locations: Mapping[bytes, Location]) -> None:
         """Remove chunks that cannot be read, except those that were put again elsewhere."""
         with self._lock:
             for name, location in locations.items():
                 if self._locations.get(name) == location:
-                    self._forget(name)
+                    self._remove_chunk(name)
 
-    def _forget(self, name: bytes) -> None:
+    def _remove_chunk(self, name: bytes) -> None:
         location = self._locations.pop(name, None)
         if location is not None:
             self.size -= location.stored
