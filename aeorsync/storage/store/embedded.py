@@ -434,7 +434,7 @@ class EmbeddedStore(Records):
 
     def _check_disk(self) -> None:
         """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now."""
-        if self._pending.is_refusing:
+        if self._pending.is_rejecting_writes:
             with self._database.write_lock:
                 self._pending.mend()
 

@@ -483,7 +483,7 @@ class Pending:
             self.size -= location.stored
 
     @property
-    def is_refusing(self) -> bool:
+    def is_rejecting_writes(self) -> bool:
         """Whether an fsync failed and `mend` has not succeeded since."""
         return self._failure is not None
 
