@@ -203,22 +203,22 @@ class ArchiveReader:
             head = self._read_exactly(_HEAD.size, running)
             number, length = _HEAD.unpack(head)
             if length > _MAX_FRAME:
-                raise self._altered()
+                raise self._altered_error()
             at = self._file.tell()
             payload = self._read_exactly(length, running)
             expected = running.digest(length=_CHECK)
             if self._read_exactly(_CHECK, running) != expected:
-                raise self._altered()
+                raise self._altered_error()
             try:
                 # The checksum matched, so an unknown kind comes from a newer aeorsync.
                 first, kind = kind is None, Kind(number)
             except ValueError:
                 raise self._newer_format_error() from None
             if first != (kind is Kind.HEADER):
-                raise self._altered()
+                raise self._altered_error()
             yield at, Frame(kind, payload)
         if self._file.read(1):
-            raise self._altered()
+            raise self._altered_error()
 
     def chunk(self, at: int, length: int) -> StoredChunk:
         """Return the chunk in a frame at an offset from `frames`; its bytes are unchecked."""
@@ -249,7 +249,7 @@ class ArchiveReader:
         running.update(data)
         return data
 
-    def _altered(self) -> AeorError:
+    def _altered_error(self) -> AeorError:
         text = f"{self._path} was altered at or before byte {self._file.tell()}"
         return BadRequestError(f"{text}; nothing was changed")
 
