@@ -104,7 +104,7 @@ class ArchiveWriter:
     def __init__(self, path: Path) -> None:
         """Begin an archive. Raises `ConflictError` if the file exists already."""
         self._path = path
-        self._require_free()
+        self._require_path_unused()
         self._staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.tmp")
         try:
             flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
@@ -126,7 +126,7 @@ class ArchiveWriter:
             sync_file(self._file.fileno())
             size = self._file.tell()
             self._file.close()
-            self._require_free()
+            self._require_path_unused()
             rename_into_place(self._staged, self._path)
         except OSError as error:
             if self._staged.exists():
@@ -151,7 +151,7 @@ class ArchiveWriter:
         with contextlib.suppress(OSError):
             self._staged.unlink(missing_ok=True)
 
-    def _require_free(self) -> None:
+    def _require_path_unused(self) -> None:
         if self._path.exists():
             raise ConflictError(f"{self._path} exists already; choose another name")
 
