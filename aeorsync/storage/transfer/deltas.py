@@ -27,7 +27,7 @@ class DeltaEncoder:
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
-        self._vain = 0
+        self._useless_count = 0
 
     def make(self, chunk: StoredChunk, bases: Sequence[bytes]) -> Delta | None:
         """Return a delta of a chunk; None if it would save too little. Blocking.
@@ -36,8 +36,8 @@ class DeltaEncoder:
         """
         if not bases or len(chunk.data) < MIN_SIZE:
             return None
-        if self._vain >= _MAX_USELESS_DELTAS and self._vain % _MAX_USELESS_DELTAS:
-            self._vain += 1
+        if self._useless_count >= _MAX_USELESS_DELTAS and self._useless_count % _MAX_USELESS_DELTAS:
+            self._useless_count += 1
             return None
         try:
             plain = unpack(chunk)
@@ -47,9 +47,9 @@ class DeltaEncoder:
         base, names = _concatenate_chunks(found)
         delta = make_delta(plain, base) if names else None
         if delta is None or len(delta) > len(chunk.data) // 2:
-            self._vain += 1
+            self._useless_count += 1
             return None
-        self._vain = 0
+        self._useless_count = 0
         return Delta(chunk.id, chunk.size, names, delta)
 
 
