@@ -78,7 +78,7 @@ def import_archive(
         purges = read_purges(repository, view)
         work = _Import(repository, archive, catalog, system, progress, purges, view)
         found = work.verify()
-        work.read_through(found.header)
+        work.verify_new_files(found.header)
         try:
             work.store_chunks()
             return work.apply(found)
@@ -154,7 +154,7 @@ class _Import:
                     and (rest := without_purged(purges, key, entry, self.before))
                 ]
 
-    def read_through(self, header: Header) -> None:
+    def verify_new_files(self, header: Header) -> None:
         """Check the content hash of every file that is new to this node."""
         reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
