@@ -102,7 +102,7 @@ class Move:
             if not self._is_complete:
                 rest, origin = self._build_target_metadata(), MOVING_FROM.read(self._target) or ""
                 self._target.replace_metadata(rest)
-                if not self._has_arrived(rest):
+                if not self._is_metadata_written(rest):
                     MOVING_FROM.write(self._target, origin)
                     raise CorruptError(
                         "not all records of the node reached the target, so it was not "
@@ -110,7 +110,7 @@ class Move:
                     )
             disable_source()
 
-    def _has_arrived(self, rest: StoreMetadata) -> bool:
+    def _is_metadata_written(self, rest: StoreMetadata) -> bool:
         """Whether the target returns the written metadata, so that the source may be disabled."""
         arrived = self._target.metadata()
         return (
