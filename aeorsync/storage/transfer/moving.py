@@ -56,7 +56,7 @@ class Move:
         self._source = source
         self._target = target
         self._head = source.head()
-        self._is_complete = self._has_all()
+        self._is_complete = self._is_target_complete()
 
     def copy(self, origin: str, progress: Progress = ignore_progress) -> None:
         """Copy the chunks and tree nodes that the target lacks.
@@ -119,7 +119,7 @@ class Move:
             and rest.notes.items() <= arrived.notes.items()
         )
 
-    def _has_all(self) -> bool:
+    def _is_target_complete(self) -> bool:
         """Whether an earlier attempt completed the target and the source is unused since."""
         source, target = self._source, self._target
         gone = MOVED_TO.read(target)
