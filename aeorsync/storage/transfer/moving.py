@@ -163,7 +163,7 @@ class Move:
                     if len(in_flight) == _CONCURRENT_BATCHES:
                         damaged += in_flight.popleft().result()
                     names = [name for _, _, name, _ in locations[at : at + _BATCH]]
-                    in_flight.append(threads.worker_pool().submit(partial(self._copy_some, names)))
+                    in_flight.append(threads.worker_pool().submit(partial(self._copy_chunk_batch, names)))
                     progress("chunks", done + at, total)
                 damaged += sum(one.result() for one in in_flight)
             finally:
@@ -172,7 +172,7 @@ class Move:
             self._target.flush()
         return damaged
 
-    def _copy_some(self, names: Sequence[bytes]) -> int:
+    def _copy_chunk_batch(self, names: Sequence[bytes]) -> int:
         wanted = self._target.touch(names)
         found = self._source.peek([name for name in names if name in wanted])
         intact = [chunk for chunk in found if is_intact(chunk)]
