@@ -32,7 +32,7 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.concurrency.threads import waiting_for_remote
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, runs
+from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, group_adjacent_chunks
 
 _RECORD: Final = struct.Struct(">32sBII")
 _ROW: Final = struct.Struct(">32sBIII")
@@ -120,7 +120,7 @@ class ObjectPacks:
         """
         read: dict[bytes, StoredChunk] = {}
         gone: set[bytes] = set()
-        for run in runs(locations):
+        for run in group_adjacent_chunks(locations):
             first, last = run[0][1], run[-1][1]
             size = last.at + last.stored - first.at
             try:

@@ -212,7 +212,7 @@ class Packs:
         """
         read: dict[bytes, StoredChunk] = {}
         failed: set[bytes] = set()
-        for run in runs(locations):
+        for run in group_adjacent_chunks(locations):
             whole = self._read_run(run) if len(run) > 1 else b""
             if whole:
                 first = run[0][1].at
@@ -369,7 +369,7 @@ def _identity(folder: Path) -> tuple[int, int]:
     return found.st_dev, found.st_ino
 
 
-def runs(locations: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Location]]]:
+def group_adjacent_chunks(locations: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Location]]]:
     """Group chunks into runs of neighbours in one pack, to be read in one call each."""
     run: list[tuple[bytes, Location]] = []
     start = end = pack = 0
