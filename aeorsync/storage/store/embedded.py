@@ -47,7 +47,7 @@ from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.lock import FolderLock
-from aeorsync.storage.store.packs import Location, Packs, Pending
+from aeorsync.storage.store.packs import Location, Packs, UnindexedChunks
 from aeorsync.storage.store.tables import (
     END,
     HEAD,
@@ -104,7 +104,7 @@ class EmbeddedStore(Records):
             kept = KEPT.read(self)
             undo.pop_all()
         self._kept = -1 if kept is None else kept
-        self._pending = Pending(self._packs, self._wall, self.disk_space)
+        self._pending = UnindexedChunks(self._packs, self._wall, self.disk_space)
         self._touched: dict[bytes, int] = {}
         self._unwritten: dict[bytes, int] = {}  # touches that failed to write; used by `sweep`
         self._touched_lock = threading.Lock()
@@ -433,7 +433,7 @@ class EmbeddedStore(Records):
             self._pending.drop(rows)
 
     def _check_disk(self) -> None:
-        """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now."""
+        """Refuse to write after a failed fsync, unless `UnindexedChunks.mend` succeeds now."""
         if self._pending.is_rejecting_writes:
             with self._database.write_lock:
                 self._pending.mend()

@@ -11,7 +11,7 @@ After a crash, the newest pack may end with records that are not in the index. T
 neither appends after them nor truncates them, because the index may come from an older backup. It
 starts a new pack, and `storage.store.compaction` reclaims the space.
 
-An appended chunk is `Pending` until it is durable and in the index.
+An appended chunk is `UnindexedChunks` until it is durable and in the index.
 """
 
 import errno
@@ -400,7 +400,7 @@ def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
         at += total
 
 
-class Pending:
+class UnindexedChunks:
     """Chunks that are appended but not yet indexed. Thread-safe unless noted otherwise.
 
         put      appends chunks, which are then readable but not durable
