@@ -26,7 +26,7 @@ from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.store.base import Store, StoredChunk, StoreSizes
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.store.proven_time import ProvenTime
+from aeorsync.storage.store.proven_time import RateLimitedClock
 from aeorsync.storage.tree.nodes import Trees
 from aeorsync.storage.tree.snapshot_records import FORKS, SNAPSHOTS
 from aeorsync.storage.tree.views import is_system_key
@@ -69,7 +69,7 @@ class Repository(PlainRepository):
         try:
             self.trees = Trees(store, self._cache)
             # The clock that decides whether something is old enough to be removed.
-            self.proven_time = ProvenTime(store, wall)
+            self.proven_time = RateLimitedClock(store, wall)
             # Lists the chunks that were damaged or lost on this node.
             self.lost_chunks = LostChunks(store, self.proven_time)
             self.policies = Policies(self)

@@ -24,7 +24,7 @@ from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
 from aeorsync.storage.store.base import LOST_CHUNKS, UNREADABLE_CHUNKS, Store, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import PLAIN, compress_chunk, unpack, unpack_unverified
-from aeorsync.storage.store.proven_time import ProvenTime
+from aeorsync.storage.store.proven_time import RateLimitedClock
 
 _READ_BATCH = 1 << 20
 """Uncompressed bytes per read for a client, which waits for the first batch."""
@@ -359,7 +359,7 @@ class LostChunks:
     `LOST_RETENTION_MS`, it is also dropped from the list, because most likely no file needs it.
     """
 
-    def __init__(self, store: Store, proven: ProvenTime) -> None:
+    def __init__(self, store: Store, proven: RateLimitedClock) -> None:
         self._store = store
         self._proven = proven
 

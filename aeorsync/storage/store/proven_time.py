@@ -21,7 +21,7 @@ _PROVEN: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)
 _WRITTEN_MS: Final = 60_000
 
 
-class ProvenTime:
+class RateLimitedClock:
     """Proven time of one node. Blocking; safe from any thread."""
 
     def __init__(self, store: Store, wall: WallClock) -> None:
