@@ -2,7 +2,7 @@
 
 The wall clock may be temporarily wrong: years behind until the machine gets the time from the
 network, or far ahead after a typing mistake. Removing data by such a clock would lose it. *Proven*
-time therefore follows the wall clock, but advances at most `PACE` times as fast as this process's
+time therefore follows the wall clock, but advances at most `MAX_SPEEDUP` times as fast as this process's
 monotonic clock. While the wall clock is correct, the two are equal. If the wall clock jumps ahead
 by a day, proven time takes an hour to catch up, and does so only if the wall clock stays ahead for
 that hour.
@@ -16,7 +16,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import MAINTENANCE_NOTES, Store
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
-PACE: Final = 24
+MAX_SPEEDUP: Final = 24
 _PROVEN: Final = LocalRecord(MAINTENANCE_NOTES, "proven", DECIMAL)
 _WRITTEN_MS: Final = 60_000
 
@@ -40,7 +40,7 @@ class RateLimitedClock:
         """Return milliseconds since the Unix epoch, never later than the wall clock."""
         with self._lock:
             now, since = self._wall.now_ms(), self._wall.monotonic()
-            reach = self._proven + int((since - self._since) * 1000 * PACE)
+            reach = self._proven + int((since - self._since) * 1000 * MAX_SPEEDUP)
             self._since = since
             self._proven = max(self._proven, min(now, reach))
             if self._proven - self._written >= _WRITTEN_MS:
