@@ -51,7 +51,7 @@ from aeorsync.storage.store.packs import Location, Packs, UnindexedChunks
 from aeorsync.storage.store.tables import (
     END,
     HEAD,
-    KEPT,
+    RETAINED_SEQ,
     Records,
     insert_changes,
     insert_locations,
@@ -101,7 +101,7 @@ class EmbeddedStore(Records):
             self.disk_space.run_with_reserve(self._reconcile_packs)
             self.disk_space.run_with_reserve(lambda: startup_checks.record_open(self, folder))
             startup_checks.mark_log(self._database, self._file)
-            kept = KEPT.read(self)
+            kept = RETAINED_SEQ.read(self)
             undo.pop_all()
         self._kept = -1 if kept is None else kept
         self._pending = UnindexedChunks(self._packs, self._wall, self.disk_space)
@@ -262,7 +262,7 @@ class EmbeddedStore(Records):
         kept = -1 if seq is None else seq
         self._kept = max(self._kept, kept)  # retain more even if writing the record fails
         with self._database.transaction() as db:
-            write_note(db, *KEPT.row(kept))
+            write_note(db, *RETAINED_SEQ.row(kept))
         self._kept = kept
 
     @may_use_reserve

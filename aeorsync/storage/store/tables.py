@@ -53,11 +53,11 @@ from aeorsync.storage.store.movable import StoreMetadata
 from aeorsync.storage.store.packs import Location
 
 HEAD: Final = LocalRecord("head", "current", msgpack_encoding(Head))
-KEPT: Final = LocalRecord("nodes", "kept", DECIMAL)
+RETAINED_SEQ: Final = LocalRecord("nodes", "kept", DECIMAL)
 """Replaced tree nodes created up to this seq are retained. -1 means none."""
 END: Final = LocalRecord("packs", "end", msgpack_encoding(tuple[int, int]))
 """The newest pack, and where its last indexed chunk ends."""
-_INTERNAL_NOTES = {EPOCHS.key, HEAD.key, KEPT.key}
+_INTERNAL_NOTES = {EPOCHS.key, HEAD.key, RETAINED_SEQ.key}
 """Local records about the database itself."""
 
 
@@ -184,7 +184,7 @@ class Records:
     def replace_metadata(self, metadata: StoreMetadata) -> None:
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
-        notes += EPOCHS.row(metadata.epochs), KEPT.row(metadata.kept)
+        notes += EPOCHS.row(metadata.epochs), RETAINED_SEQ.row(metadata.kept)
         with self._database.transaction() as db:
             for table in ("feed", "roots", "conflicts", "answers"):
                 db.execute(f"DELETE FROM {table}")  # noqa: S608 - our own words
