@@ -52,7 +52,7 @@ from aeorsync.storage.store.tables import (
     END,
     HEAD,
     RETAINED_SEQ,
-    Records,
+    EmbeddedRecords,
     insert_changes,
     insert_locations,
     insert_nodes,
@@ -72,7 +72,7 @@ _FLUSH_BYTES = 64 << 20
 _FAR_BEHIND = 4  # at this multiple of either limit, all writers wait
 
 
-class EmbeddedStore(Records):
+class EmbeddedStore(EmbeddedRecords):
     """A store in a data folder. `storage.store.base.Store` documents its methods."""
 
     def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:

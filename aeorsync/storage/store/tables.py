@@ -1,6 +1,6 @@
 """Reads and writes the rows of the embedded store's database.
 
-`Records` implements the store methods that only read or write rows: the feed, roots, conflicts,
+`EmbeddedRecords` implements the store methods that only read or write rows: the feed, roots, conflicts,
 stored responses and local records. The module's functions write rows inside the caller's
 transaction.
 
@@ -66,7 +66,7 @@ _PAGE: Final = 2000
 _MAX_PROBLEMS: Final = 100
 
 
-class Records:
+class EmbeddedRecords:
     """Base class of `storage.store.embedded.EmbeddedStore`. `Movable` documents its methods.
 
     The folder lock excludes other processes.
