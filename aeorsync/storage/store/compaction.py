@@ -35,7 +35,7 @@ from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.startup_checks import MISSING_PACKS, find_grown_packs
-from aeorsync.storage.store.tables import write_end
+from aeorsync.storage.store.tables import write_pack_end
 
 _PAGE = 1 << 16
 
@@ -172,7 +172,7 @@ class Compaction:
                 "UPDATE chunks SET pack = ?, at = ? WHERE id = ? AND pack = ? AND at = ?",
                 ((new.pack, new.at, name, old.pack, old.at) for name, (old, new) in moves.items()),
             )
-            write_end(db, [new for _, new in moves.values()])
+            write_pack_end(db, [new for _, new in moves.values()])
 
     def _truncate(self, number: int) -> None:
         """Truncate a pack after its last indexed chunk."""

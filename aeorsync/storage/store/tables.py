@@ -282,10 +282,10 @@ def insert_locations(
         [(name, *msgspec.structs.astuple(at), now_ms) for name, at in sorted(rows.items())],
     )
     if is_newest:
-        write_end(db, rows.values())
+        write_pack_end(db, rows.values())
 
 
-def write_end(db: sqlite3.Connection, appended: Collection[Location]) -> None:
+def write_pack_end(db: sqlite3.Connection, appended: Collection[Location]) -> None:
     """Record where the last of the chunks that were just appended ends."""
     if appended:
         last = max(appended, key=attrgetter("pack", "at"))
