@@ -57,7 +57,7 @@ from aeorsync.storage.store.tables import (
     insert_locations,
     insert_nodes,
     mark_conflicts,
-    write_answers,
+    write_responses,
     write_head,
     write_note,
     write_touched,
@@ -350,7 +350,7 @@ class EmbeddedStore(EmbeddedRecords):
                 insert_nodes(db, commit.nodes, commit.after.seq)
                 insert_changes(db, commit.changes)
                 mark_conflicts(db, commit.conflicts)
-                write_answers(db, commit.responses)
+                write_responses(db, commit.responses)
                 write_head(db, commit.after)
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation

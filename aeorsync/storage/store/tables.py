@@ -193,7 +193,7 @@ class EmbeddedRecords:
                 write_note(db, *note)
             write_head(db, head)
             mark_conflicts(db, dict.fromkeys(metadata.conflicts, True))
-            write_answers(db, metadata.responses)
+            write_responses(db, metadata.responses)
         self._head, self._kept, self.own_incarnation = head, metadata.kept, None
 
     def sizes(self) -> StoreSizes:
@@ -324,7 +324,7 @@ def write_head(db: sqlite3.Connection, head: Head) -> None:
     write_note(db, *HEAD.row(head))
 
 
-def write_answers(db: sqlite3.Connection, responses: dict[bytes, bytes]) -> None:
+def write_responses(db: sqlite3.Connection, responses: dict[bytes, bytes]) -> None:
     """Add stored responses, and remove the oldest beyond `MAX_RESPONSE_BYTES` bytes.
 
     The number of a response is the cumulative size of all responses up to and including it. Its
