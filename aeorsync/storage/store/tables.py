@@ -306,7 +306,7 @@ def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None
 def write_note(db: sqlite3.Connection, space: str, name: str, value: bytes) -> None:
     db.execute(
         "REPLACE INTO notes (space, name, value, sum) VALUES (?, ?, ?, ?)",
-        (space, name, value, note_sum(space, name, value)),
+        (space, name, value, record_checksum(space, name, value)),
     )
 
 
@@ -347,7 +347,7 @@ def _trim_feed(db: sqlite3.Connection, upto: int) -> None:
     db.execute("DELETE FROM roots WHERE seq < ?", (upto,))
 
 
-def note_sum(space: str, name: str, value: bytes) -> int:
+def record_checksum(space: str, name: str, value: bytes) -> int:
     return zlib.crc32(value, zlib.crc32(f"{space}\0{name}\0".encode()))
 
 
@@ -362,7 +362,7 @@ def number_sum(name: bytes, number: int) -> int:
 
 def check_note(space: str, name: str, value: object, checksum: object) -> bytes:
     """Return the value of a local record; raise `CorruptError` if it is damaged."""
-    if isinstance(value, bytes) and (checksum is None or checksum == note_sum(space, name, value)):
+    if isinstance(value, bytes) and (checksum is None or checksum == record_checksum(space, name, value)):
         return value
     raise CorruptError(f"a record of the database ({space}) is damaged; {REMEDY}")
 
