@@ -313,7 +313,7 @@ def write_note(db: sqlite3.Connection, space: str, name: str, value: bytes) -> N
 def insert_changes(db: sqlite3.Connection, changes: Sequence[Change]) -> None:
     db.executemany(
         "INSERT INTO feed (seq, key, was, now, via, sum) VALUES (?, ?, ?, ?, ?, ?)",
-        [(c.seq, c.key, c.was, c.now, c.via, change_sum(c)) for c in changes],
+        [(c.seq, c.key, c.was, c.now, c.via, change_checksum(c)) for c in changes],
     )
 
 
@@ -351,7 +351,7 @@ def record_checksum(space: str, name: str, value: bytes) -> int:
     return zlib.crc32(value, zlib.crc32(f"{space}\0{name}\0".encode()))
 
 
-def change_sum(change: Change) -> int:
+def change_checksum(change: Change) -> int:
     return zlib.crc32(_encode(change))
 
 
@@ -375,7 +375,7 @@ def _damaged_changes(database: Database) -> Iterator[int]:
     ):
         after = rows[-1][0]
         for *values, checksum in rows:
-            if checksum is not None and change_sum(Change(*values)) != checksum:
+            if checksum is not None and change_checksum(Change(*values)) != checksum:
                 yield values[0]
 
 
