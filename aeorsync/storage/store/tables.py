@@ -238,7 +238,7 @@ class EmbeddedRecords:
             db.executemany("DELETE FROM roots WHERE root = ?", ((root,) for root in roots))
             db.executemany(
                 "UPDATE nodes SET born = ?, sum = ? WHERE name = ?",
-                ((OLDEST, number_sum(name, OLDEST), name) for name in births),
+                ((OLDEST, id_seq_checksum(name, OLDEST), name) for name in births),
             )
         return found
 
@@ -261,7 +261,7 @@ def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = O
     """Add tree nodes created at ``seq``. Existing nodes keep their creation seq."""
     db.executemany(
         "INSERT OR IGNORE INTO nodes (name, body, born, sum) VALUES (?, ?, ?, ?)",
-        ((name, body, seq, number_sum(name, seq)) for name, body in nodes.items()),
+        ((name, body, seq, id_seq_checksum(name, seq)) for name, body in nodes.items()),
     )
 
 
@@ -319,7 +319,7 @@ def insert_changes(db: sqlite3.Connection, changes: Sequence[Change]) -> None:
 
 def write_head(db: sqlite3.Connection, head: Head) -> None:
     """Write the head, and the ``seq`` at which its live root is current."""
-    row = head.root, head.seq, number_sum(head.root, head.seq)
+    row = head.root, head.seq, id_seq_checksum(head.root, head.seq)
     db.execute("REPLACE INTO roots (root, seq, sum) VALUES (?, ?, ?)", row)
     write_note(db, *HEAD.row(head))
 
@@ -355,7 +355,7 @@ def change_checksum(change: Change) -> int:
     return zlib.crc32(_encode(change))
 
 
-def number_sum(name: bytes, number: int) -> int:
+def id_seq_checksum(name: bytes, number: int) -> int:
     """Return the checksum of an id and its number: a root's seq or a node's creation seq."""
     return zlib.crc32(name, zlib.crc32(b"%d" % number))
 
@@ -382,7 +382,7 @@ def _damaged_changes(database: Database) -> Iterator[int]:
 def _damaged_numbers(database: Database, query: str) -> Iterator[Any]:
     for name, number, checksum in database.rows(query):
         is_sound = isinstance(name, bytes) and isinstance(number, int)
-        if not is_sound or (checksum is not None and number_sum(name, number) != checksum):
+        if not is_sound or (checksum is not None and id_seq_checksum(name, number) != checksum):
             yield name
 
 
