@@ -117,13 +117,13 @@ class EmbeddedRecords:
         rows = self._database.rows(
             "SELECT value, sum FROM notes WHERE space = ? AND name = ?", (space, name)
         )
-        return check_note(space, name, *rows[0]) if rows else None
+        return verify_record(space, name, *rows[0]) if rows else None
 
     def notes(self, space: str) -> dict[str, bytes]:
         rows = self._database.rows(
             "SELECT name, value, sum FROM notes WHERE space = ? ORDER BY name", (space,)
         )
-        return {name: check_note(space, name, value, checksum) for name, value, checksum in rows}
+        return {name: verify_record(space, name, value, checksum) for name, value, checksum in rows}
 
     @may_use_reserve
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
@@ -172,7 +172,7 @@ class EmbeddedRecords:
             self._kept,
             [key for (key,) in rows("SELECT key FROM conflicts")],
             {
-                (space, name): check_note(space, name, value, checksum)
+                (space, name): verify_record(space, name, value, checksum)
                 for space, name, value, checksum in rows("SELECT space, name, value, sum FROM notes")
                 if space not in {UNREADABLE_CHUNKS.space, "packs"}
                 and (space, name) not in _INTERNAL_NOTES
@@ -213,7 +213,7 @@ class EmbeddedRecords:
         found = [("database", str(text)) for (text,) in structure if text != "ok"]
         for space, name, value, checksum in database.rows("SELECT space, name, value, sum FROM notes"):
             try:
-                check_note(space, name, value, checksum)
+                verify_record(space, name, value, checksum)
             except CorruptError:
                 found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
         changes = list(_damaged_changes(database))
@@ -360,7 +360,7 @@ def id_seq_checksum(name: bytes, number: int) -> int:
     return zlib.crc32(name, zlib.crc32(b"%d" % number))
 
 
-def check_note(space: str, name: str, value: object, checksum: object) -> bytes:
+def verify_record(space: str, name: str, value: object, checksum: object) -> bytes:
     """Return the value of a local record; raise `CorruptError` if it is damaged."""
     if isinstance(value, bytes) and (checksum is None or checksum == record_checksum(space, name, value)):
         return value
