@@ -59,7 +59,7 @@ from aeorsync.storage.store.tables import (
     mark_conflicts,
     write_responses,
     write_head,
-    write_note,
+    write_local_record,
     write_touched,
 )
 
@@ -232,9 +232,9 @@ class EmbeddedStore(EmbeddedRecords):
                 ((name, at.pack, at.at) for name, at in locations.items()),
             )
             for name, at in locations.items():
-                write_note(db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at))
+                write_local_record(db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at))
             for name in (*locations, *absent):
-                write_note(db, LOST_CHUNKS.space, name.hex(), b"")
+                write_local_record(db, LOST_CHUNKS.space, name.hex(), b"")
 
     def removal_blocker(self) -> str | None:
         return None if is_garbage(self._packs.place()) else _PACKS_MISSING
@@ -262,7 +262,7 @@ class EmbeddedStore(EmbeddedRecords):
         kept = -1 if seq is None else seq
         self._kept = max(self._kept, kept)  # retain more even if writing the record fails
         with self._database.transaction() as db:
-            write_note(db, *RETAINED_SEQ.row(kept))
+            write_local_record(db, *RETAINED_SEQ.row(kept))
         self._kept = kept
 
     @may_use_reserve

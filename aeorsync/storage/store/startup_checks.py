@@ -41,7 +41,7 @@ from aeorsync.storage.store.local_records import (
     msgpack_encoding,
 )
 from aeorsync.storage.store.packs import Packs
-from aeorsync.storage.store.tables import insert_locations, write_note
+from aeorsync.storage.store.tables import insert_locations, write_local_record
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 NON_VOTING_REASON: Final = LocalRecord("votes", "joining", RAW)
@@ -210,9 +210,9 @@ def reconcile_packs(
         lost = _drop_truncated_chunks(db, sizes)
         missing |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
-            write_note(db, *PACKS_MISSING_SINCE.row(now_ms))
-        write_note(db, *MISSING_PACKS.row(missing))
-        write_note(db, *_SIZES.row(sizes))
+            write_local_record(db, *PACKS_MISSING_SINCE.row(now_ms))
+        write_local_record(db, *MISSING_PACKS.row(missing))
+        write_local_record(db, *_SIZES.row(sizes))
     if lost:
         _log.error(
             "packs are missing or truncated, so their chunks are unavailable", packs=sorted(lost)

@@ -131,7 +131,7 @@ class EmbeddedRecords:
             if value is None:
                 db.execute("DELETE FROM notes WHERE space = ? AND name = ?", (space, name))
             else:
-                write_note(db, space, name, value)
+                write_local_record(db, space, name, value)
 
     @may_use_reserve
     def trim_feed(self, upto: int) -> None:
@@ -190,7 +190,7 @@ class EmbeddedRecords:
                 db.execute(f"DELETE FROM {table}")  # noqa: S608 - our own words
             db.execute("DELETE FROM notes WHERE space <> 'packs'")
             for note in notes:
-                write_note(db, *note)
+                write_local_record(db, *note)
             write_head(db, head)
             mark_conflicts(db, dict.fromkeys(metadata.conflicts, True))
             write_responses(db, metadata.responses)
@@ -289,7 +289,7 @@ def write_pack_end(db: sqlite3.Connection, appended: Collection[Location]) -> No
     """Record where the last of the chunks that were just appended ends."""
     if appended:
         last = max(appended, key=attrgetter("pack", "at"))
-        write_note(db, *END.row((last.pack, last.at + last.stored)))
+        write_local_record(db, *END.row((last.pack, last.at + last.stored)))
 
 
 def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None:
@@ -303,7 +303,7 @@ def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None
     db.executemany("INSERT OR IGNORE INTO conflicts (key) VALUES (?)", new)
 
 
-def write_note(db: sqlite3.Connection, space: str, name: str, value: bytes) -> None:
+def write_local_record(db: sqlite3.Connection, space: str, name: str, value: bytes) -> None:
     db.execute(
         "REPLACE INTO notes (space, name, value, sum) VALUES (?, ?, ?, ?)",
         (space, name, value, record_checksum(space, name, value)),
@@ -321,7 +321,7 @@ def write_head(db: sqlite3.Connection, head: Head) -> None:
     """Write the head, and the ``seq`` at which its live root is current."""
     row = head.root, head.seq, id_seq_checksum(head.root, head.seq)
     db.execute("REPLACE INTO roots (root, seq, sum) VALUES (?, ?, ?)", row)
-    write_note(db, *HEAD.row(head))
+    write_local_record(db, *HEAD.row(head))
 
 
 def write_responses(db: sqlite3.Connection, responses: dict[bytes, bytes]) -> None:
