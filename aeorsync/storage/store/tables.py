@@ -217,8 +217,8 @@ class EmbeddedRecords:
             except CorruptError:
                 found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
         changes = list(_damaged_changes(database))
-        roots = list(_damaged_numbers(database, "SELECT root, seq, sum FROM roots"))
-        births = list(_damaged_numbers(database, "SELECT name, born, sum FROM nodes"))
+        roots = list(_ids_with_damaged_seq(database, "SELECT root, seq, sum FROM roots"))
+        births = list(_ids_with_damaged_seq(database, "SELECT name, born, sum FROM nodes"))
         if not repair:
             return [
                 *found,
@@ -379,7 +379,7 @@ def _damaged_changes(database: Database) -> Iterator[int]:
                 yield values[0]
 
 
-def _damaged_numbers(database: Database, query: str) -> Iterator[Any]:
+def _ids_with_damaged_seq(database: Database, query: str) -> Iterator[Any]:
     for name, number, checksum in database.rows(query):
         is_sound = isinstance(name, bytes) and isinstance(number, int)
         if not is_sound or (checksum is not None and id_seq_checksum(name, number) != checksum):
