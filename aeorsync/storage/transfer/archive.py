@@ -56,7 +56,7 @@ class Header(msgspec.Struct, frozen=True):
     base_name: str = ""  # name of that snapshot
 
 
-class End(msgspec.Struct, frozen=True):
+class EndFrame(msgspec.Struct, frozen=True):
     """The last frame: the numbers of entries and chunks in the archive."""
 
     entries: int
@@ -88,7 +88,7 @@ class ArchiveEncoder:
 
     def end(self) -> bytes:
         """Return the last frame; an archive without it is incomplete."""
-        end = End(self._entries, self._chunks)
+        end = EndFrame(self._entries, self._chunks)
         return self._frame(encode(Kind.END, msgspec.msgpack.encode(end)))
 
     def _frame(self, frame: bytes) -> bytes:

@@ -39,7 +39,7 @@ from aeorsync.storage.records.purges import (
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.transfer.archive import ArchiveReader, Catalog, End, Header
+from aeorsync.storage.transfer.archive import ArchiveReader, Catalog, EndFrame, Header
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.framing import parse_chunk
@@ -124,7 +124,7 @@ class _Import:
                     self.affected_purges |= {
                         one.id: one for one in purges_covering(self.purges, *item)
                     }
-            elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
+            elif kind is Frame.END and payload != msgspec.msgpack.encode(EndFrame(entries, chunks)):
                 raise BadRequestError(
                     "the contents of the file do not match the counts in its last frame"
                 )
