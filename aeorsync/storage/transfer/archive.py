@@ -258,7 +258,7 @@ class ArchiveReader:
         return BadRequestError(f"{text}; nothing was changed")
 
 
-class Catalog:
+class ChunkCatalog:
     """The chunks of an archive and their positions, in a temporary file to save memory."""
 
     def __init__(self) -> None:

@@ -35,7 +35,7 @@ from aeorsync.storage.transfer.archive import (
     FORMAT,
     ArchiveEncoder,
     ArchiveWriter,
-    Catalog,
+    ChunkCatalog,
     Header,
     Items,
 )
@@ -85,7 +85,7 @@ def export(
     node (`CorruptError`), or if the disk write fails or only other nodes store a file
     (`UnavailableError`).
     """
-    with closing(ArchiveWriter(path)) as writer, closing(Catalog()) as catalog:
+    with closing(ArchiveWriter(path)) as writer, closing(ChunkCatalog()) as catalog:
         with repository.view() as view:
             source = _ExportSource(repository, view, catalog, progress)
             for data in source.archive(now_ms, snapshot, base):
@@ -109,7 +109,7 @@ def stream(
     Errors about the arguments are raised before the first bytes. If the client stops reading
     early, its file has no END frame, so an import rejects it.
     """
-    with closing(Catalog()) as catalog, repository.view() as view:
+    with closing(ChunkCatalog()) as catalog, repository.view() as view:
         source = _ExportSource(repository, view, catalog, ignore_progress, borrow)
         yield from source.archive(now_ms, snapshot, base)
         if source.forgotten:
@@ -138,7 +138,7 @@ class _ExportSource:
 
     repository: Repository
     view: View
-    catalog: Catalog
+    catalog: ChunkCatalog
     progress: Progress
     borrow: Callable[[Collection[bytes]], object] = len
     entries: int = 0

@@ -39,7 +39,7 @@ from aeorsync.storage.records.purges import (
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.transfer.archive import ArchiveReader, Catalog, EndFrame, Header
+from aeorsync.storage.transfer.archive import ArchiveReader, ChunkCatalog, EndFrame, Header
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.framing import parse_chunk
@@ -74,7 +74,7 @@ def import_archive(
     Raises `CorruptError` if it needs chunks that neither the archive nor this node has, such as
     those of a patch's base. Nothing is changed in either case.
     """
-    with ArchiveReader(path) as archive, closing(Catalog()) as catalog, repository.view() as view:
+    with ArchiveReader(path) as archive, closing(ChunkCatalog()) as catalog, repository.view() as view:
         purges = read_purges(repository, view)
         work = _Import(repository, archive, catalog, system, progress, purges, view)
         found = work.verify()
@@ -94,7 +94,7 @@ class _Import:
 
     repository: Repository
     archive: ArchiveReader
-    catalog: Catalog
+    catalog: ChunkCatalog
     system: bool
     progress: Progress
     purges: Sequence[Purge]
@@ -192,7 +192,7 @@ class _Import:
 class _ArchiveChunkSource:
     """A `ChunkSource` that reads from the archive and falls back to the store."""
 
-    def __init__(self, archive: ArchiveReader, catalog: Catalog, repository: Repository) -> None:
+    def __init__(self, archive: ArchiveReader, catalog: ChunkCatalog, repository: Repository) -> None:
         self._archive = archive
         self._catalog = catalog
         self._store = repository.store
