@@ -148,7 +148,7 @@ async def diff(call: Call) -> Response:
 
 async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None) -> Response:
     node = call.node
-    made = exporting.stream(
+    made = exporting.stream_archive(
         node.repository,
         now_ms=node.wall.now_ms(),
         snapshot=snapshot,

@@ -94,7 +94,7 @@ def export(
     return ExportResult(source.entries, source.chunks, size, source.forgotten)
 
 
-def stream(
+def stream_archive(
     repository: Repository,
     *,
     now_ms: int,

@@ -27,7 +27,7 @@ from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
-from aeorsync.storage.transfer.exporting import export, stream
+from aeorsync.storage.transfer.exporting import export, stream_archive
 from aeorsync.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
 from tests.storage.stores import lose
@@ -147,7 +147,7 @@ def test_patch_reports_deletions_whose_tombstones_have_expired(
     source.remove_tombstones([(b"big", entry_at(source, "/big"))]).result(30)
     assert export(source, tmp_path / "patch", now_ms=NOW, base="monday").forgotten == 1
     with capture_logs() as logged:
-        list(stream(source, now_ms=NOW, base="monday"))
+        list(stream_archive(source, now_ms=NOW, base="monday"))
     assert [one["count"] for one in logged] == [1]
 
 
@@ -293,7 +293,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
         )
         asked.append(names)
 
-    (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
+    (tmp_path / "all").write_bytes(b"".join(stream_archive(node, now_ms=1, borrow=borrow)))
     import_archive(restored := memory_repository(), tmp_path / "all")
     assert (get(restored, "/away/film"), held(node), len(asked[1])) == (film, set(), 1)
 
@@ -309,6 +309,6 @@ def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
     node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
     with pytest.raises(UnavailableError, match="only other nodes store it"):
         write(node, tmp_path)
-    (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
+    (tmp_path / "all").write_bytes(b"".join(stream_archive(node, now_ms=1, borrow=borrow)))
     import_archive(restored := memory_repository(), tmp_path / "all")
     assert get(restored, "/away/film") == BIG
