@@ -15,7 +15,7 @@ from aeorsync import Client
 from aeorsync.cli.output import hints
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
-from aeorsync.storage.transfer.moving import Move
+from aeorsync.storage.transfer.moving import StoreMove
 from tests.nodes.conftest import COMMAND, Run, refused_start, told
 from tests.nodes.test_recommended_commands import advice
 from tests.nodes.test_recommended_repairs import refusal
@@ -121,7 +121,7 @@ def test_recommended_commands_finish_an_interrupted_move_and_start_the_node(
         node.stop()
     move = "move", "-D", str(node.data), "--to", "shared", *site.flags(identity="my identity")[2:]
     with monkeypatch.context() as patch:
-        patch.setattr(Move, "finish", interrupt)
+        patch.setattr(StoreMove, "finish", interrupt)
         run(*move, code=Exit.DATA_UNUSABLE)
     node.data, node.flags = site.folder / "too early", site.flags(identity="my identity")
     node.log_file.touch()

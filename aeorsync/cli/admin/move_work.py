@@ -24,7 +24,7 @@ from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
 from aeorsync.storage.store.movable import MOVED_TO, MovableStore
-from aeorsync.storage.transfer.moving import Move, require_source
+from aeorsync.storage.transfer.moving import StoreMove, require_source
 
 
 def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
@@ -41,7 +41,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
             require_source(source)
             key = _signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
-                work = Move(source, target)
+                work = StoreMove(source, target)
                 root_key = _create_identity_file(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
                     with show_progress(as_json=as_json) as report_progress:
@@ -90,7 +90,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
         _check_key(source, key, file)
         folder.create()
         with closing(_open_embedded_store(folder)) as target:
-            work = Move(source, target)
+            work = StoreMove(source, target)
             folder.save_signing_key(key)
             with show_progress(as_json=as_json) as report_progress:
                 work.copy(_describe_shared_storage(storage), report_progress)

@@ -43,7 +43,7 @@ _CONCURRENT_BATCHES: Final = 4
 _NODES: Final = 200
 
 
-class Move:
+class StoreMove:
     """A move of a node's data between two stores. Blocking; neither store may be in use."""
 
     def __init__(self, source: MovableStore, target: MovableStore) -> None:

@@ -15,7 +15,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.transfer.moving import Move
+from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.places import Place
 from tests.storage.stores import lose
 from tests.support.postgres import Server
@@ -42,7 +42,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         closing(SharedStore(conninfo, bucket, first_head(8), WALL)) as source,
         closing(EmbeddedStore(tmp_path, first_head(9))) as target,
     ):
-        move = Move(source, target)
+        move = StoreMove(source, target)
         move.copy("there")
         move.finish()
         assert (target.notes("links"), lost.hex() in LOST_CHUNKS.all(target)) == (notes, True)

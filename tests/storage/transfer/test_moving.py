@@ -17,7 +17,7 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MOVED_TO, MovableStore, StoreMetadata
-from aeorsync.storage.transfer.moving import Move
+from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.places import Place
 from tests.storage.shortcuts import snapshot
 from tests.storage.stores import flip, pack_files
@@ -110,7 +110,7 @@ def seen(node: Repository) -> tuple[object, ...]:
 def move(before: Open, after: Open, writes: int | None = None) -> None:
     """Move a node, in a process that is killed after so many writes."""
     with closing(before()) as source, closing(after()) as target:
-        work = Move(source, target if writes is None else Dying(target, writes))
+        work = StoreMove(source, target if writes is None else Dying(target, writes))
         work.copy("there")
         work.finish()
 
@@ -202,7 +202,7 @@ def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: O
     refuses_to_move(shared, folder, "no node has its data at the source")
     fill(shared)
     with closing(shared()) as source, closing(folder()) as target:
-        work = Move(source, target)
+        work = StoreMove(source, target)
         work.copy("there")
         with running(shared), pytest.raises(BusyError, match="the node is still running"):
             work.finish()
@@ -244,7 +244,7 @@ def test_move_fails_if_the_target_loses_records(
             take_over(msgspec.structs.replace(rest, notes=notes))
 
         monkeypatch.setattr(target, "replace_metadata", lose_one)
-        move = Move(source, target)
+        move = StoreMove(source, target)
         move.copy("here")
         with pytest.raises(CorruptError, match="not all records"):
             move.finish(lambda: MOVED_TO.write(source, "there"))
