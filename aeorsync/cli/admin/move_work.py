@@ -24,7 +24,7 @@ from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError
 from aeorsync.storage.store.movable import MOVED_TO, MovableStore
-from aeorsync.storage.transfer.moving import StoreMove, require_source
+from aeorsync.storage.transfer.moving import StoreMove, require_stopped_source
 
 
 def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
@@ -38,7 +38,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         raise StartupError(text, Exit.DATA_UNUSABLE)
     with _map_exit_codes():
         with closing(_open_embedded_store(folder)) as source:
-            require_source(source)
+            require_stopped_source(source)
             key = _signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
                 work = StoreMove(source, target)
@@ -86,7 +86,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
         raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)
     key = SigningKey.from_text(identity.signing_key)
     with _map_exit_codes(), closing(open_shared_store(storage)) as source:
-        require_source(source)
+        require_stopped_source(source)
         _check_key(source, key, file)
         folder.create()
         with closing(_open_embedded_store(folder)) as target:

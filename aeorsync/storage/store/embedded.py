@@ -57,9 +57,9 @@ from aeorsync.storage.store.tables import (
     insert_locations,
     insert_nodes,
     mark_conflicts,
-    write_responses,
     write_head,
     write_local_record,
+    write_responses,
     write_touched,
 )
 
@@ -232,7 +232,9 @@ class EmbeddedStore(EmbeddedRecords):
                 ((name, at.pack, at.at) for name, at in locations.items()),
             )
             for name, at in locations.items():
-                write_local_record(db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at))
+                write_local_record(
+                    db, UNREADABLE_CHUNKS.space, name.hex(), msgspec.msgpack.encode(at)
+                )
             for name in (*locations, *absent):
                 write_local_record(db, LOST_CHUNKS.space, name.hex(), b"")
 

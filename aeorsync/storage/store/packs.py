@@ -369,7 +369,9 @@ def _identity(folder: Path) -> tuple[int, int]:
     return found.st_dev, found.st_ino
 
 
-def group_adjacent_chunks(locations: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Location]]]:
+def group_adjacent_chunks(
+    locations: Mapping[bytes, Location],
+) -> Iterator[list[tuple[bytes, Location]]]:
     """Group chunks into runs of neighbours in one pack, to be read in one call each."""
     run: list[tuple[bytes, Location]] = []
     start = end = pack = 0

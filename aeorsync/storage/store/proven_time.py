@@ -2,10 +2,10 @@
 
 The wall clock may be temporarily wrong: years behind until the machine gets the time from the
 network, or far ahead after a typing mistake. Removing data by such a clock would lose it. *Proven*
-time therefore follows the wall clock, but advances at most `MAX_SPEEDUP` times as fast as this process's
-monotonic clock. While the wall clock is correct, the two are equal. If the wall clock jumps ahead
-by a day, proven time takes an hour to catch up, and does so only if the wall clock stays ahead for
-that hour.
+time therefore follows the wall clock, but advances at most `MAX_SPEEDUP` times as fast as this
+process's monotonic clock. While the wall clock is correct, the two are equal. If the wall clock
+jumps ahead by a day, proven time takes an hour to catch up, and does so only if the wall clock
+stays ahead for that hour.
 """
 
 import threading

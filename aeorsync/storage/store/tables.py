@@ -1,8 +1,8 @@
 """Reads and writes the rows of the embedded store's database.
 
-`EmbeddedRecords` implements the store methods that only read or write rows: the feed, roots, conflicts,
-stored responses and local records. The module's functions write rows inside the caller's
-transaction.
+`EmbeddedRecords` implements the store methods that only read or write rows: the feed, roots,
+conflicts, stored responses and local records. The module's functions write rows inside the
+caller's transaction.
 
 Chunks and tree nodes are verified against their ids. Every other row has its own checksum, to
 detect damage from a failing disk:
@@ -123,7 +123,9 @@ class EmbeddedRecords:
         rows = self._database.rows(
             "SELECT name, value, sum FROM notes WHERE space = ? ORDER BY name", (space,)
         )
-        return {name: verify_record(space, name, value, checksum) for name, value, checksum in rows}
+        return {
+            name: verify_record(space, name, value, checksum) for name, value, checksum in rows
+        }
 
     @may_use_reserve
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
@@ -173,7 +175,9 @@ class EmbeddedRecords:
             [key for (key,) in rows("SELECT key FROM conflicts")],
             {
                 (space, name): verify_record(space, name, value, checksum)
-                for space, name, value, checksum in rows("SELECT space, name, value, sum FROM notes")
+                for space, name, value, checksum in rows(
+                    "SELECT space, name, value, sum FROM notes"
+                )
                 if space not in {UNREADABLE_CHUNKS.space, "packs"}
                 and (space, name) not in _INTERNAL_NOTES
             },
@@ -211,7 +215,9 @@ class EmbeddedRecords:
         database = self._database
         structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
         found = [("database", str(text)) for (text,) in structure if text != "ok"]
-        for space, name, value, checksum in database.rows("SELECT space, name, value, sum FROM notes"):
+        for space, name, value, checksum in database.rows(
+            "SELECT space, name, value, sum FROM notes"
+        ):
             try:
                 verify_record(space, name, value, checksum)
             except CorruptError:
@@ -362,7 +368,9 @@ def id_seq_checksum(name: bytes, number: int) -> int:
 
 def verify_record(space: str, name: str, value: object, checksum: object) -> bytes:
     """Return the value of a local record; raise `CorruptError` if it is damaged."""
-    if isinstance(value, bytes) and (checksum is None or checksum == record_checksum(space, name, value)):
+    if isinstance(value, bytes) and (
+        checksum is None or checksum == record_checksum(space, name, value)
+    ):
         return value
     raise CorruptError(f"a record of the database ({space}) is damaged; {REMEDY}")
 

@@ -36,7 +36,10 @@ class DeltaEncoder:
         """
         if not bases or len(chunk.data) < MIN_SIZE:
             return None
-        if self._useless_count >= _MAX_USELESS_DELTAS and self._useless_count % _MAX_USELESS_DELTAS:
+        if (
+            self._useless_count >= _MAX_USELESS_DELTAS
+            and self._useless_count % _MAX_USELESS_DELTAS
+        ):
             self._useless_count += 1
             return None
         try:

@@ -74,7 +74,11 @@ def import_archive(
     Raises `CorruptError` if it needs chunks that neither the archive nor this node has, such as
     those of a patch's base. Nothing is changed in either case.
     """
-    with ArchiveReader(path) as archive, closing(ChunkCatalog()) as catalog, repository.view() as view:
+    with (
+        ArchiveReader(path) as archive,
+        closing(ChunkCatalog()) as catalog,
+        repository.view() as view,
+    ):
         purges = read_purges(repository, view)
         work = _Import(repository, archive, catalog, system, progress, purges, view)
         found = work.verify()
@@ -124,7 +128,9 @@ class _Import:
                     self.affected_purges |= {
                         one.id: one for one in purges_covering(self.purges, *item)
                     }
-            elif kind is Frame.END and payload != msgspec.msgpack.encode(EndFrame(entries, chunks)):
+            elif kind is Frame.END and payload != msgspec.msgpack.encode(
+                EndFrame(entries, chunks)
+            ):
                 raise BadRequestError(
                     "the contents of the file do not match the counts in its last frame"
                 )
@@ -192,7 +198,9 @@ class _Import:
 class _ArchiveChunkSource:
     """A `ChunkSource` that reads from the archive and falls back to the store."""
 
-    def __init__(self, archive: ArchiveReader, catalog: ChunkCatalog, repository: Repository) -> None:
+    def __init__(
+        self, archive: ArchiveReader, catalog: ChunkCatalog, repository: Repository
+    ) -> None:
         self._archive = archive
         self._catalog = catalog
         self._store = repository.store

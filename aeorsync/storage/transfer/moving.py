@@ -49,10 +49,10 @@ class StoreMove:
     def __init__(self, source: MovableStore, target: MovableStore) -> None:
         """Determine the progress of an earlier attempt.
 
-        Raises `ConflictError` if the target contains other data. See `require_source` for other
-        errors.
+        Raises `ConflictError` if the target contains other data. See `require_stopped_source` for
+        other errors.
         """
-        require_source(source)
+        require_stopped_source(source)
         self._source = source
         self._target = target
         self._head = source.head()
@@ -95,7 +95,7 @@ class StoreMove:
         Raises `BusyError` if the source has been used since the move began.
         """
         with self._source.write_lock():
-            require_source(self._source)
+            require_stopped_source(self._source)
             if self._source.head() != self._head:
                 text = "the node was changed while it was copied; stop it, and run this again"
                 raise BusyError(text)
@@ -163,7 +163,9 @@ class StoreMove:
                     if len(in_flight) == _CONCURRENT_BATCHES:
                         damaged += in_flight.popleft().result()
                     names = [name for _, _, name, _ in locations[at : at + _BATCH]]
-                    in_flight.append(threads.worker_pool().submit(partial(self._copy_chunk_batch, names)))
+                    in_flight.append(
+                        threads.worker_pool().submit(partial(self._copy_chunk_batch, names))
+                    )
                     progress("chunks", done + at, total)
                 damaged += sum(one.result() for one in in_flight)
             finally:
@@ -195,7 +197,7 @@ class StoreMove:
         return damaged
 
 
-def require_source(source: MovableStore) -> None:
+def require_stopped_source(source: MovableStore) -> None:
     """Check that a store contains the data of a stopped node.
 
     Raises `BusyError` if the node is running, `CorruptError` if its data was moved away or is
