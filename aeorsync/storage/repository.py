@@ -26,7 +26,7 @@ from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.store.base import Store, StoredChunk, StoreSizes
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.store.proven_time import RateLimitedClock
+from aeorsync.storage.store.rate_limited_clock import RateLimitedClock
 from aeorsync.storage.tree.nodes import Trees
 from aeorsync.storage.tree.snapshot_records import FORKS, SNAPSHOTS
 from aeorsync.storage.tree.views import is_system_key

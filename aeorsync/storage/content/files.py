@@ -24,7 +24,7 @@ from aeorsync.runtime.concurrency.background_hashing import BackgroundHasher
 from aeorsync.storage.store.base import LOST_CHUNKS, UNREADABLE_CHUNKS, Store, StoredChunk
 from aeorsync.storage.store.batches import batch_by_size
 from aeorsync.storage.store.compression import PLAIN, compress_chunk, unpack, unpack_unverified
-from aeorsync.storage.store.proven_time import RateLimitedClock
+from aeorsync.storage.store.rate_limited_clock import RateLimitedClock
 
 _READ_BATCH = 1 << 20
 """Uncompressed bytes per read for a client, which waits for the first batch."""
