@@ -26,16 +26,16 @@ class Trees:
         self._store = store
         self._cache = cache
 
-    def bodies(self, names: Sequence[bytes], most: int) -> NodeBodies:
+    def bodies(self, names: Sequence[bytes], max_bytes: int) -> NodeBodies:
         """Return nodes of any tree, in the requested order.
 
-        Nodes beyond ``most`` bytes are omitted. The first node is always included.
+        Nodes beyond ``max_bytes`` bytes are omitted. The first node is always included.
         """
         found: dict[bytes, bytes] = {}
         missing: list[bytes] = []
         size = 0
         for at, name in enumerate(names):
-            if size >= most:
+            if size >= max_bytes:
                 return NodeBodies(found, missing, list(names[at:]))
             try:
                 found[name] = checked(name, self._store.node(name))
