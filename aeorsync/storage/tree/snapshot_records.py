@@ -179,9 +179,9 @@ def parse(data: bytes, shape: type[Record]) -> Record | None:
         record = msgspec.json.decode(data, type=shape)
     except DECODE_ERRORS:
         return None
-    is_sound = all(len(root) == len(_EMPTY) for root in (record.root, record.graves))
+    is_valid = all(len(root) == len(_EMPTY) for root in (record.root, record.graves))
     with suppress(ValueError):
-        return record if is_sound and record.trees else None
+        return record if is_valid and record.trees else None
     return None
 
 
