@@ -49,10 +49,10 @@ class NodeCache:
     the new one takes its place. This evicts nodes that have not been read recently.
     """
 
-    def __init__(self, store: Store, most: int = CACHED_BYTES) -> None:
-        """Start empty. The cached nodes may take about ``most`` bytes of memory."""
+    def __init__(self, store: Store, max_bytes: int = CACHED_BYTES) -> None:
+        """Start empty. The cached nodes may take about ``max_bytes`` bytes of memory."""
         self._store = store
-        self._most = most
+        self._most = max_bytes
         self._new, self._old = _Generation(), _Generation()
         self._lock = threading.Lock()
 
@@ -249,8 +249,8 @@ class View:
         """Whether a path is a folder: by its entry, or because it has contents."""
         if path == ROOT:
             return True
-        sight = self.sight(path)
-        if sight is not None and sight.winner.kind == Kind.DIRECTORY:
+        visible = self.sight(path)
+        if visible is not None and visible.winner.kind == Kind.DIRECTORY:
             return True
         return self.has_inside(to_key(path))
 
@@ -364,21 +364,21 @@ class PinnedViews:
     - A live query reports the changes since the tree that its client has, even after a
       disconnection. The `LIVE_QUERY_…` constants limit these trees.
 
-    At most ``places`` views are retained, each for ``hold_s`` seconds (`HOLD_S` if None) or until
-    it is ``most_behind`` changes old.
+    At most ``max_views`` views are retained, each for ``hold_s`` seconds (`HOLD_S` if None) or until
+    it is ``max_lag`` changes old.
     """
 
     def __init__(
         self,
         monotonic: Callable[[], float],
-        places: int = MAX_PINNED_VIEWS,
+        max_views: int = MAX_PINNED_VIEWS,
         hold_s: float | None = None,
-        most_behind: int = 1 << 63,
+        max_lag: int = 1 << 63,
     ) -> None:
         self._monotonic = monotonic
-        self._places = places
+        self._places = max_views
         self._hold_s = HOLD_S if hold_s is None else hold_s
-        self._most_behind = most_behind
+        self._most_behind = max_lag
         self._lock = threading.Lock()
         self._views: dict[int, tuple[float, View]] = {}  # by seq, in order of expiry
 
@@ -402,11 +402,11 @@ class PinnedViews:
             self._views[head.seq] = self._monotonic() + self._hold_s, view
             return True
 
-    def find(self, is_it: Callable[[bytes], bool]) -> Head | None:
+    def find(self, matches: Callable[[bytes], bool]) -> Head | None:
         """Return the head of the view whose live root matches a predicate, or None."""
         with self._lock:
             heads = [view.head for _, view in self._views.values()]
-        return next((head for head in heads if is_it(head.root)), None)
+        return next((head for head in heads if matches(head.root)), None)
 
     def close_expired(self, before: int = 0) -> None:
         """Close expired views, and the views of heads with a seq below ``before``."""

@@ -33,7 +33,7 @@ def is_kept(node: Repository, root: bytes) -> bool:
 
 def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:
     clock = FakeClock()
-    shelf = PinnedViews(clock.monotonic, places=9, hold_s=10)
+    shelf = PinnedViews(clock.monotonic, max_views=9, hold_s=10)
     root = shown(node, shelf, "1")
     head = shelf.find(lambda name: name == root)
     assert head is not None
@@ -51,7 +51,7 @@ def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:
 
 def test_pinned_tree_is_released_early_when_far_behind_or_on_request(node: Repository) -> None:
     keep_no_versions(node)
-    shelf = PinnedViews(FakeClock().monotonic, places=9, hold_s=1000, most_behind=3)
+    shelf = PinnedViews(FakeClock().monotonic, max_views=9, hold_s=1000, max_lag=3)
     first = shown(node, shelf, "1")
     second = shown(node, shelf, "2")
     assert is_kept(node, first)
