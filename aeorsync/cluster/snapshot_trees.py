@@ -136,7 +136,7 @@ class SnapshotTreeFetcher:
 
     async def _fetch_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> None:
         missing = set(
-            (await blocking.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing
+            (await blocking.run(self._repository.trees.read_encoded_nodes, names, _MAX_BYTES)).missing
         )
         for remote in self._source.peers():
             missing = await self._fetch_nodes_from_peer(remote, descent, missing)
@@ -180,7 +180,7 @@ class SnapshotTreeFetcher:
         found: list[Content] = []
         with self._repository.view() as view:
             ours, _ = self._repository.trees.ours(view.head)
-            bodies = self._repository.trees.bodies(names, _MAX_BYTES).found
+            bodies = self._repository.trees.read_encoded_nodes(names, _MAX_BYTES).found
             if not bodies:
                 raise CorruptError(f"tree node {names[0].hex()} is damaged on this node")
             for name, body in bodies.items():

@@ -126,7 +126,7 @@ def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
         view = repository.view()
         node.files.comparison_views.put(view)
         return view.head, NodeBodies({}, [], [])
-    found = repository.trees.bodies(names, MAX_RESPONSE_BYTES)
+    found = repository.trees.read_encoded_nodes(names, MAX_RESPONSE_BYTES)
     large = [name for name, body in found.found.items() if len(body) > _MAX_BODY]
     for name in large:
         del found.found[name]

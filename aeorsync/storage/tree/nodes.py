@@ -26,7 +26,7 @@ class Trees:
         self._store = store
         self._cache = cache
 
-    def bodies(self, names: Sequence[bytes], max_bytes: int) -> NodeBodies:
+    def read_encoded_nodes(self, names: Sequence[bytes], max_bytes: int) -> NodeBodies:
         """Return nodes of any tree, in the requested order.
 
         Nodes beyond ``max_bytes`` bytes are omitted. The first node is always included.

@@ -82,7 +82,7 @@ def test_pinned_trees_are_limited_in_number_and_expire(
     def missing() -> set[bytes]:
         for _ in range(2):
             put(repository, "/a", uuid4().bytes)
-        return set(repository.trees.bodies(told, 1 << 20).missing)
+        return set(repository.trees.read_encoded_nodes(told, 1 << 20).missing)
 
     monkeypatch.setattr(shelf_module, "HOLD_S", 10.0)
     repository, shelf, told = call.repository, PinnedViews(call.here.node.wall.monotonic), []
@@ -93,7 +93,7 @@ def test_pinned_trees_are_limited_in_number_and_expire(
         shelf.put(repository.view())
     assert missing() == set(told[:2])
     # A response ends at its size limit.
-    left = [repository.trees.bodies(told[-2:], most).rest for most in (1, 1 << 20)]
+    left = [repository.trees.read_encoded_nodes(told[-2:], most).rest for most in (1, 1 << 20)]
     assert left == [told[-1:], []]
     call.here.wait(20_000)
     shelf.close_expired()

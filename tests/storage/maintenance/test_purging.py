@@ -94,7 +94,7 @@ def share(target: Repository, source: Repository) -> None:
     """Exchange everything, and give ``target`` the trees of snapshots, as its task does."""
     exchange(target, source)
     names = source.store.node_names(b"", 10**6)
-    target.trees.put(source.trees.bodies(names, 1 << 30).found)
+    target.trees.put(source.trees.read_encoded_nodes(names, 1 << 30).found)
     target.recheck_trees().result(30)
 
 

@@ -28,7 +28,7 @@ def is_kept(node: Repository, root: bytes) -> bool:
     """Whether a tree can still be read once others have replaced it."""
     for text in ("x", "y"):
         put(node, "/last", text.encode())
-    return not node.trees.bodies([root], 1 << 20).missing
+    return not node.trees.read_encoded_nodes([root], 1 << 20).missing
 
 
 def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:

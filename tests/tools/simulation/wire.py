@@ -161,7 +161,7 @@ class Wire:
             raise NotFoundError("a part has no tree")
 
         def answer() -> list[Frame]:
-            found = self._server.trees.bodies(list(names), MAX_RESPONSE_BYTES)
+            found = self._server.trees.read_encoded_nodes(list(names), MAX_RESPONSE_BYTES)
             head = self._server.head
             header = NodesHeader(
                 head.node,
