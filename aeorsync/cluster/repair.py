@@ -201,7 +201,7 @@ class _Repair:
 
     def _descents_with_trees(self, view: View) -> Iterator[tuple[RemoteTreeWalk, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
-        ours = self.context.repository.trees.ours(view.head)
+        ours = self.context.repository.trees.local_trees(view.head)
         for descent, tree in zip((self.live_descent, self.tombstone_descent), ours, strict=True):
             yield descent, LocalTree(tree.root, partial(_read_node_or_report_loss, tree.read))
 

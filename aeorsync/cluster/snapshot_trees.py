@@ -179,7 +179,7 @@ class SnapshotTreeFetcher:
         """Descend through tree nodes that are here; return the files that their entries need."""
         found: list[Content] = []
         with self._repository.view() as view:
-            ours, _ = self._repository.trees.ours(view.head)
+            ours, _ = self._repository.trees.local_trees(view.head)
             bodies = self._repository.trees.read_encoded_nodes(names, _MAX_BYTES).found
             if not bodies:
                 raise CorruptError(f"tree node {names[0].hex()} is damaged on this node")

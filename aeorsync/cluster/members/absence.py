@@ -609,7 +609,7 @@ async def _diff_tree_with_peer(
 
     def compare(bodies: dict[bytes, bytes]) -> None:
         with repository.view() as view:
-            ours = repository.trees.ours(view.head)[which]
+            ours = repository.trees.local_trees(view.head)[which]
             if not bodies:
                 take(view, descent.compare_roots(ours))
             for name, body in bodies.items():

@@ -48,7 +48,7 @@ class Trees:
         """Return a decoded tree node. Raises `CorruptError` if it is missing or damaged."""
         return self._cache.read(name)
 
-    def ours(self, head: Head) -> tuple[LocalTree, LocalTree]:
+    def local_trees(self, head: Head) -> tuple[LocalTree, LocalTree]:
         """Return a head's live tree and its tree of tombstones, for comparing with a peer's."""
         return LocalTree(head.root, self._cache.read), LocalTree(head.graves, self._cache.read)
 
