@@ -52,7 +52,7 @@ class NodeCache:
     def __init__(self, store: Store, max_bytes: int = CACHED_BYTES) -> None:
         """Start empty. The cached nodes may take about ``max_bytes`` bytes of memory."""
         self._store = store
-        self._most = max_bytes
+        self._max_bytes = max_bytes
         self._new, self._old = _Generation(), _Generation()
         self._lock = threading.Lock()
 
@@ -120,12 +120,12 @@ class NodeCache:
     def rest(self) -> None:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
         with self._lock:
-            if self.held > self._most // 4:
+            if self.held > self._max_bytes // 4:
                 self._new, self._old = _Generation(), self._new
 
     def _cache_node(self, name: bytes, node: Node, size: int) -> None:
         """Cache a node. The caller holds the lock."""
-        if self._new.size + size > self._most // 2:
+        if self._new.size + size > self._max_bytes // 2:
             self._new, self._old = _Generation(), self._new
         if name in self._old.nodes:
             self._old.drop([name])
