@@ -102,7 +102,7 @@ class NodeCache:
                 self._cache_node(name, node, _size(node, made.new_bodies[name]))
 
     @property
-    def held(self) -> int:
+    def cached_bytes(self) -> int:
         """Approximate bytes of memory that the cached nodes take."""
         return self._new.size + self._old.size
 
@@ -120,7 +120,7 @@ class NodeCache:
     def rest(self) -> None:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
         with self._lock:
-            if self.held > self._max_bytes // 4:
+            if self.cached_bytes > self._max_bytes // 4:
                 self._new, self._old = _Generation(), self._new
 
     def _cache_node(self, name: bytes, node: Node, size: int) -> None:

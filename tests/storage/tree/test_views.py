@@ -103,10 +103,10 @@ def test_tree_node_cache_is_bounded(node: Repository) -> None:
         put(node, f"/{number % 20}", b"%d" % number)
         root = node.head.root
         assert merkle.count(root, cache.read) == min(20, number + 1)
-        assert cache.held <= MOST
+        assert cache.cached_bytes <= MOST
         seen += len(node.store.node(root))
     assert seen > MOST
-    assert cache.held > MOST // 2
+    assert cache.cached_bytes > MOST // 2
 
 
 def test_write_reads_nothing_back_and_evicts_replaced_tree_nodes(
@@ -120,7 +120,7 @@ def test_write_reads_nothing_back_and_evicts_replaced_tree_nodes(
         assert len(files(node)) == 100
     live = NodeCache(node.store)
     assert len(list(merkle.scan(node.head.root, live.read))) == 100
-    assert live.held <= node._cache.held < 1.5 * live.held  # freed by the next write
+    assert live.cached_bytes <= node._cache.cached_bytes < 1.5 * live.cached_bytes  # freed by the next write
 
 
 def test_idle_tree_nodes_are_evicted_and_active_ones_stay(node: Repository) -> None:
@@ -132,19 +132,19 @@ def test_idle_tree_nodes_are_evicted_and_active_ones_stay(node: Repository) -> N
         large = NodeCache(node.store, 1 << 30)
         for root in roots:
             large.read(root)
-        full = large.held
+        full = large.cached_bytes
         large.rest()
         large.rest()
-        assert large.held == full  # too small to be worth trimming
+        assert large.cached_bytes == full  # too small to be worth trimming
         small = NodeCache(node.store, 3 * full)
         for root in roots:
             small.read(root)
         small.rest()
         with patch.object(node.store, "node", wraps=node.store.node) as asked:
             small.read(roots[-1])
-            assert small.held == full
+            assert small.cached_bytes == full
             small.rest()
-            assert 0 < small.held < full // 4
+            assert 0 < small.cached_bytes < full // 4
             small.read(roots[-1])
             asked.assert_not_called()
             small.read(roots[0])
