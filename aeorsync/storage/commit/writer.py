@@ -411,7 +411,7 @@ class Writer:
         if commit.after.stamp < head.stamp:
             # The clock has gone far back: it was far ahead before, or is far behind now.
             HAS_FUTURE_STAMPS.write(self._store, value=True)
-        self._cache.forget(self._store.commit(commit))
+        self._cache.evict(self._store.commit(commit))
         self._free += draft.reusable_dots
         if commit.changes:
             seconds = self._wall.monotonic() - began

@@ -111,7 +111,7 @@ class NodeCache:
         with self._lock:
             self._new, self._old = _Generation(), _Generation()
 
-    def forget(self, names: Collection[bytes]) -> None:
+    def evict(self, names: Collection[bytes]) -> None:
         """Drop nodes that the store has removed."""
         with self._lock:
             self._new.drop(names)
