@@ -121,7 +121,7 @@ class Repository(PlainRepository):
 
     def trim_node_cache(self) -> None:
         """Drop cached tree nodes not read since the last call; to be called every few minutes."""
-        self._cache.rest()
+        self._cache.trim()
 
     def conflicts(self, after: bytes = b"") -> Iterator[Conflict]:
         """Yield all conflicts at keys greater than ``after``, in tree order."""

@@ -44,7 +44,7 @@ _MAX_READ_AHEAD: Final = 64
 class NodeCache:
     """Caches decoded tree nodes by id. Nodes are immutable, so the cache is never stale.
 
-    The cache has two generations, and every node that is read goes into the new one. When `rest`
+    The cache has two generations, and every node that is read goes into the new one. When `trim`
     is called or the new generation reaches half of the limit, the old generation is dropped and
     the new one takes its place. This evicts nodes that have not been read recently.
     """
@@ -117,7 +117,7 @@ class NodeCache:
             self._new.drop(names)
             self._old.drop(names)
 
-    def rest(self) -> None:
+    def trim(self) -> None:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
         with self._lock:
             if self.cached_bytes > self._max_bytes // 4:

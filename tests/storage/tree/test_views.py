@@ -133,17 +133,17 @@ def test_idle_tree_nodes_are_evicted_and_active_ones_stay(node: Repository) -> N
         for root in roots:
             large.read(root)
         full = large.cached_bytes
-        large.rest()
-        large.rest()
+        large.trim()
+        large.trim()
         assert large.cached_bytes == full  # too small to be worth trimming
         small = NodeCache(node.store, 3 * full)
         for root in roots:
             small.read(root)
-        small.rest()
+        small.trim()
         with patch.object(node.store, "node", wraps=node.store.node) as asked:
             small.read(roots[-1])
             assert small.cached_bytes == full
-            small.rest()
+            small.trim()
             assert 0 < small.cached_bytes < full // 4
             small.read(roots[-1])
             asked.assert_not_called()
