@@ -76,7 +76,7 @@ class NodeCache:
             self._cache_node(name, *known)
         return known[0]
 
-    def read_once(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
+    def read_uncached(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
         """Return a node as `read` does, but do not add it to the cache."""
         if name == EMPTY_ROOT:
             return EMPTY_NODE
@@ -92,7 +92,7 @@ class NodeCache:
 
     def reader(self, *, once: bool = False) -> Reader:
         """Return a node reader for one scan. With ``once``, the nodes are not cached."""
-        read = self.read_once if once else self.read
+        read = self.read_uncached if once else self.read
         return ReadAhead(read) if self._store.is_shared else read
 
     def add(self, made: EditResult) -> None:
