@@ -172,7 +172,7 @@ class Policies:
             children = list(islice(view.children(POLICIES, system=True), _MAX_READ))
         for child in children:
             record = name(child.path)
-            policy = None if child.sight is None else self._read(child.sight)
+            policy = None if child.visible is None else self._read(child.visible)
             if policy is None:
                 unreadable.append(record)
                 _log.warning("a policy cannot be read; its previous value applies", name=record)

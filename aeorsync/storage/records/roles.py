@@ -161,7 +161,7 @@ class Roles:
         with self._repository.view() as view:
             for child in view.children(ROLES, system=True):
                 file = _FILE.match(name(child.path))
-                if file and (read := self._read(child.sight)):
+                if file and (read := self._read(child.visible)):
                     (given if file[2] else from_cluster)[int(file[1])] = read
         given[self._node_id] = self._own_settings  # applies even before the record is written
         nodes = sorted(from_cluster.keys() | given.keys())

@@ -163,19 +163,19 @@ class Child(msgspec.Struct, frozen=True):
     path: TreePath
     # Its entry; None for a folder that exists only because it has contents.
     entry: Entry | None = None
-    sight: VisibleVersions | None = (
+    visible: VisibleVersions | None = (
         None  # the visible versions of the entry; None without an entry
     )
 
     @property
     def version(self) -> Version | None:
         """The version that readers see; None for a folder without an entry."""
-        return None if self.sight is None else self.sight.winner
+        return None if self.visible is None else self.visible.winner
 
     @property
     def is_conflict(self) -> bool:
         """Whether the entry has conflicting versions that a user must resolve."""
-        return self.sight is not None and bool(self.sight.losers)
+        return self.visible is not None and bool(self.visible.losers)
 
     @property
     def kind(self) -> Kind:
