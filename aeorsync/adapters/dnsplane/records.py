@@ -285,7 +285,7 @@ class SnapshotTracker:
             deleted = (from_key(key) for key, _ in view.tombstones(FOLDER))
             if not (records or any(path.endswith(_SUFFIX) for path in deleted)):
                 return Snapshot("", 0, 0, ())
-            at_s, mark, node = last_change_time_s(view), view.mark(FOLDER), view.head.node
+            at_s, mark, node = last_change_time_s(view), view.folder_digest(FOLDER), view.head.node
         known, seq = _OWN_LAST_SNAPSHOT.read(self._repository) or (b"", 0)
         if known != mark:
             seq = max(seq + 1, now_ms)

@@ -289,7 +289,7 @@ def list_folder(
         if options.name or len(found) > max_rows:
             return LargeFolderListing(
                 node,
-                lambda view: options.digest + access.digest + view.mark(folder),
+                lambda view: options.digest + access.digest + view.folder_digest(folder),
                 lambda view: select_rows(view, _walk_rows(view, folder, options)),
                 order,
                 item,

@@ -217,7 +217,7 @@ def _sorted_page(
     node: Node, question: FileQuery, page: _Page, share: MemoryReservation
 ) -> Listing:
     with node.tree.view() as view:
-        name = question.digest + page.sort.encode() + view.mark(question.folder)
+        name = question.digest + page.sort.encode() + view.folder_digest(question.folder)
         keys = page.choose(node.files.sorted_folders.get(name) or [])
         if keys is None:
             known, size = _sorted_keys(view, question, page, share)

@@ -97,8 +97,8 @@ class ForkView(View):
                 own = key[first:]
                 yield own, self._base.live_data(own), self.live_data(own)
 
-    def mark(self, folder: TreePath) -> bytes:
-        return self._base.mark(folder) + self._changed.mark(_overlay_path(self.fork, folder))
+    def folder_digest(self, folder: TreePath) -> bytes:
+        return self._base.folder_digest(folder) + self._changed.folder_digest(_overlay_path(self.fork, folder))
 
     def has_inside(self, key: bytes) -> bool:
         return next(self.live_items(*below(key)), None) is not None

@@ -217,7 +217,7 @@ class View:
         """Yield live (key, encoded entry) pairs with start <= key < stop, in tree order."""
         return merkle.scan(self.head.root, self.cache.reader(), start, stop)
 
-    def mark(self, folder: TreePath) -> bytes:
+    def folder_digest(self, folder: TreePath) -> bytes:
         """Return a hash that changes whenever anything live in a folder changes."""
         whole = blake3()
         for part in merkle.summarize_range(self.head.root, self._read, *below(to_key(folder))):
