@@ -169,7 +169,7 @@ class IndexUpdater:
     def _extract_text(self, wanted: PendingText, seq: int) -> int:
         """Extract one text. Return its cost in bytes, which is inflated if it was slow."""
         with self._repository.view() as view:
-            visible = view.sight(paths.from_key(wanted.key))
+            visible = view.visible_at(paths.from_key(wanted.key))
         version = None if visible is None else visible.winner
         kind = None if version is None else _kind_of(wanted.key, version)
         if version is None or kind is None or _text_hash(version, kind) != wanted.hash:

@@ -64,7 +64,7 @@ def test_nodes_converge_without_losing_writes_and_repeated_pulls_change_nothing(
     for number, step in enumerate(history):
         if act(nodes, step, number) is not None:
             with nodes[step[1]].view() as view:
-                written.append((step[2], view.sight(parse(step[2])).winner.dot))
+                written.append((step[2], view.visible_at(parse(step[2])).winner.dot))
     exchange(*nodes)
     assert len({node.head.root for node in nodes}) == 1
     assert len({node.head.graves for node in nodes}) == 1

@@ -544,7 +544,7 @@ def test_tree_has_the_expected_conflict_deletion_and_symlink(desk: Desk) -> None
             view.entry(to_key(parse("/open/clash"))),
             view.live_entry(parse("/open/gone")),
         )
-        link = view.sight(parse("/secret/link"))
+        link = view.visible_at(parse("/secret/link"))
     assert clash is not None
     assert len(clash.versions) == 2
     assert gone is None

@@ -19,7 +19,7 @@ from tests.support.repositories import T, do, entry_at, put
 def winner(node: Repository, path: str) -> Version:
     """The version that readers see at a live path."""
     with node.view() as view:
-        return view.sight(path).winner
+        return view.visible_at(path).winner
 
 
 def sides(node: Repository, path: str = "/f") -> list[Version]:

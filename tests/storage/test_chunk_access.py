@@ -43,7 +43,7 @@ def test_incremental_readable_set_matches_a_full_scan(
         for _ in range(150):
             path, body = draw.choice(paths), draw.choice(bodies)
             with node.view() as view:
-                free = [other for other in paths if view.sight(other) is None]
+                free = [other for other in paths if view.visible_at(other) is None]
             if path not in free and draw.random() < 0.3:
                 do(node, delete, path)
             elif path not in free and free and draw.random() < 0.5:

@@ -77,7 +77,7 @@ def put_many(repository: Repository, names: list[str], text: bytes = b"x") -> No
 def get(tree: Revision, path: str) -> bytes | None:
     """The bytes readers see at a path; None when it is not live."""
     with tree.view() as view:
-        sight = view.sight(parse(path))
+        sight = view.visible_at(parse(path))
     return None if sight is None else b"".join(tree.read(sight.winner.content))
 
 

@@ -177,7 +177,7 @@ def _validate_link_request(request: PublicLinkRequest) -> None:
 def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
     """Check the entry to be shared and return its creation time. Blocking."""
     with node.repository.view() as view:
-        visible = view.sight(path)
+        visible = view.visible_at(path)
         if visible is not None:
             is_folder = visible.winner.kind == Kind.DIRECTORY
         elif hand_in or path == ROOT:
@@ -263,6 +263,6 @@ def link_state(
     ):
         return "ended"
     path = TreePath(link.path)
-    visible = view.sight(path)
+    visible = view.visible_at(path)
     exists = visible is not None or view.is_folder(path)
     return "open" if exists and is_shared_item(link, visible) else "resting"

@@ -39,7 +39,7 @@ def _stored_as(view: View, glob: str) -> Iterator[str]:
         return
     stated = literal_prefix(glob)
     for path in unicode_spellings(stated):
-        if path != stated and (view.sight(path) is not None or view.is_folder(path)):
+        if path != stated and (view.visible_at(path) is not None or view.is_folder(path)):
             yield escape(path) + ("/**" if glob.endswith("/**") else "")
         if has_store(view, path):
             yield escape(private_store_path(path))

@@ -210,7 +210,7 @@ def _folder(
 
 def _is_here(node: Node, path: TreePath) -> bool | None:
     with node.repository.view() as view:
-        sight = view.sight(path)
+        sight = view.visible_at(path)
     if sight is None or sight.winner.kind != Kind.FILE:
         return None
     try:

@@ -195,7 +195,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         gate = Gate(call, view)
         path = gate.home(gate.path)
         gate.require(path, Op.CREATE, Op.UPDATE)
-        there = view.sight(path)
+        there = view.visible_at(path)
         base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, there))
     # A restored file may have this very mtime, and still show another date.
     states_again = mtime is not None and there is not None and there.winner.base == RESTORED_BASE
@@ -306,7 +306,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         gate = Gate(call, view)
         refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require(gate.path, Op.DELETE, is_deep=True)
-        names_etag = _names_etag(request_headers(call), gate.tags, view.sight(gate.path))
+        names_etag = _names_etag(request_headers(call), gate.tags, view.visible_at(gate.path))
         return gate.path, gate.home(gate.path), names_etag
 
 

@@ -111,7 +111,7 @@ def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> Non
 
 def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
     """Return the folder that a path leads to, if it is a symlink to one; else the path."""
-    visible = view.sight(path)
+    visible = view.visible_at(path)
     if visible is None or visible.winner.kind != Kind.SYMLINK:
         return path
     try:

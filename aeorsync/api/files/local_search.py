@@ -144,7 +144,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
     if found_in == "content" or not access.may_list(path):
         return False
     with node.repository.view() as view:
-        visible = view.sight(path)
+        visible = view.visible_at(path)
     return visible is not None and visible.winner.kind == Kind.DIRECTORY
 
 

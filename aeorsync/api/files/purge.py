@@ -199,7 +199,7 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
 def _unpurged_earlier_paths(node: Node, path: TreePath) -> list[UnpurgedPath]:
     with node.repository.view() as view:
         return [
-            UnpurgedPath(one, is_in_use=view.sight(one) is not None or view.is_folder(one))
+            UnpurgedPath(one, is_in_use=view.visible_at(one) is not None or view.is_folder(one))
             for one in earlier_paths(view, path)[:MAX_COPIES]
         ]
 

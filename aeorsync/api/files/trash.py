@@ -295,7 +295,7 @@ def _find_deleted(
 ) -> tuple[list[DeletedPath], bool]:
     """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
-        visible = view.sight(path)
+        visible = view.visible_at(path)
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         refuse_restore(view, path)

@@ -578,7 +578,7 @@ def list_deleted_together(view: View, path: TreePath) -> list[DeletedPath]:
         last_deleted_version(entry) if entry is not None and live_versions(entry) is None else None
     )
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
-    visible = view.sight(path)
+    visible = view.visible_at(path)
     times = [version.updated for _, version in _list_deleted_inside(view, path)]
     if visible is not None:
         times = [when for when in times if when < visible.winner.created]

@@ -76,7 +76,7 @@ def _read(repository: Repository, visible: VisibleVersions | None) -> Lifecycle:
 def read_lifecycle(repository: Repository) -> Lifecycle:
     """Return the rules as of the last commit. Blocking."""
     with repository.view() as view:
-        return _read(repository, view.sight(RECORD))
+        return _read(repository, view.visible_at(RECORD))
 
 
 def write_lifecycle(
@@ -94,7 +94,7 @@ def write_lifecycle(
 
 def snapshots_enabled(repository: Repository, draft: Draft) -> bool:
     """Whether creating snapshots is enabled."""
-    return _read(repository, draft.view.sight(RECORD)).snapshot_writes_enabled
+    return _read(repository, draft.view.visible_at(RECORD)).snapshot_writes_enabled
 
 
 def require_snapshots_enabled(repository: Repository, draft: Draft) -> None:

@@ -231,7 +231,7 @@ class View:
             data = merkle.get(self.head.graves, self._read, key)
         return None if data is None else decode_entry(data)
 
-    def sight(self, path: TreePath) -> VisibleVersions | None:
+    def visible_at(self, path: TreePath) -> VisibleVersions | None:
         """Return the visible versions at a path; None unless it is live."""
         data = self.live_data(to_key(path))
         return None if data is None else visible_versions(decode_entry(data))
@@ -249,7 +249,7 @@ class View:
         """Whether a path is a folder: by its entry, or because it has contents."""
         if path == ROOT:
             return True
-        visible = self.sight(path)
+        visible = self.visible_at(path)
         if visible is not None and visible.winner.kind == Kind.DIRECTORY:
             return True
         return self.has_inside(to_key(path))

@@ -129,7 +129,7 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
     repository = call.repository
     call("PUT", "/files/large", content=random.Random(1).randbytes(12 << 20))
     with repository.view() as view:
-        content = view.sight(TreePath("/large")).winner.content
+        content = view.visible_at(TreePath("/large")).winner.content
     assert content.depth
     whole = call.json("POST", "/sync/diff", json={})
     [found] = repository.stored_chunks([content.refs[:32]])

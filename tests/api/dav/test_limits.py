@@ -228,7 +228,7 @@ def test_properties_and_locks_in_the_released_format_are_read(
     with browsing(loop, tmp_path) as call:
         put(call, "/d/a", b"1")
         with call.repository.view() as view:
-            sight = view.sight(TreePath("/d/a"))
+            sight = view.visible_at(TreePath("/d/a"))
         assert sight is not None
         record = json.dumps({COLOR: '<ns0:color xmlns:ns0="urn:x">red</ns0:color>'}).encode()
         call.repository.set_record("webdav properties", f"{sight.winner.created:x}/d/a", record)

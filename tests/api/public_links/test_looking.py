@@ -352,7 +352,7 @@ def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
     assert call.status("POST", "/auth/keys", json=body, token=key) == 404
     share("/docs/open", token=key)
     with call.repository.view() as view:
-        assert view.sight(parse("/docs/open")) is None
+        assert view.visible_at(parse("/docs/open")) is None
 
 
 def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(

@@ -277,7 +277,7 @@ def write_in_fork(call: Browser, method: str, base: str) -> None:
 def sides(call: Browser, path: str) -> list[bytes | None]:
     """The contents of the versions that readers see at a path; None for a deletion."""
     with call.repository.view() as view:
-        sight = view.sight(path)
+        sight = view.visible_at(path)
     return [
         None if one.deleted else call.read(f"{path}?version={one.id}")
         for one in (sight.winner, *sight.losers)

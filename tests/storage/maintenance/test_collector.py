@@ -430,7 +430,7 @@ def test_nothing_is_swept_while_an_old_view_is_open(node: Repository, clock: Fak
         put(node, "/a", NEW)
         report = collect(node, clock)
         assert (report.chunks, report.nodes, "being read" in report.held_back) == (0, 0, True)
-        assert text(node, view.sight("/a").winner) == OLD
+        assert text(node, view.visible_at("/a").winner) == OLD
     assert collect(node, clock, 0).chunks == 1
 
 

@@ -129,7 +129,7 @@ class World:
     def do_touch(self, node: Repository) -> None:
         path = self.pick()
         with node.view() as view:
-            sight = view.sight(path)
+            sight = view.visible_at(path)
         if sight is not None and sight.winner.kind == Kind.FILE:
             put(node, path, b"".join(node.read(sight.winner.content)), mtime=self.date())
 
@@ -206,7 +206,7 @@ class World:
 
     def conflicts(self, node: Repository) -> tuple[str, ...]:
         with node.view() as view:
-            return tuple(one for one in FILES if (sight := view.sight(one)) and sight.losers)
+            return tuple(one for one in FILES if (sight := view.visible_at(one)) and sight.losers)
 
     def restore_to(self, node: Repository, when_ms: int) -> None:
         self.log[-1] += f" {when_ms}"
