@@ -412,7 +412,7 @@ async def fetch_snapshot(node: Node, text: str) -> Snapshot:
 
 def _size(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:
     with node.repository.view() as view:
-        sight = view.at(*trees).visible_at(path)
+        sight = view.for_trees(*trees).visible_at(path)
     return 0 if sight is None else sight.winner.content.size
 
 

@@ -57,7 +57,7 @@ class ForkView(View):
     """A view of a fork: its changes layered over its base tree."""
 
     def __init__(self, view: View, fork: Fork) -> None:
-        base = view.at(*fork.trees)
+        base = view.for_trees(*fork.trees)
         super().__init__(base.head, view.cache, lambda _: view.close())
         self._changed = view
         self._base = base
@@ -122,7 +122,7 @@ class ForkDraft(Draft):
         super().__init__(ForkView(draft.view, fork), draft.now_ms, own_incarnation=None)
         self.node, self.author = draft.node, draft.author
         self._draft = draft
-        self._base = draft.view.at(*fork.trees)
+        self._base = draft.view.for_trees(*fork.trees)
         self._fork = fork
         self._folder = to_key(fork.folder)
         self._unwritten: Version | None = record.winner
@@ -220,7 +220,7 @@ def promote(draft: Draft, fork: Fork) -> PromotionResult:
     conflict. The fork is not deleted, and private folders are not changed. If the fork has changed
     any private folder, it retains only those changes.
     """
-    base = draft.view.at(*fork.trees)
+    base = draft.view.for_trees(*fork.trees)
     folder = to_key(fork.folder)
     entries: dict[TreePath, Entry] = {}
     for key in draft.keys_inside(fork.folder):

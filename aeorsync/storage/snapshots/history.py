@@ -60,7 +60,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
     with repository.view() as view:
         for snapshot in read_snapshots(view, repository.read):
             if repository.has_trees(snapshot.trees):
-                entry = view.at(*snapshot.trees).live_entry(path)
+                entry = view.for_trees(*snapshot.trees).live_entry(path)
                 points.append((snapshot, snapshot.created_at, entry))
             else:
                 unseen.append(snapshot)

@@ -155,7 +155,7 @@ def _read_subtree_state(
 ) -> _SubtreeState:
     subtree = _SubtreeState()
     undated: dict[bytes, Version] = {}
-    trees = [view.at(*snapshot.trees) for snapshot in around]
+    trees = [view.for_trees(*snapshot.trees) for snapshot in around]
     for key, entry, line in timelines(view, path, when_ms):
         state = _state_at_time(key, entry, line, trees)
         first = line.first_after

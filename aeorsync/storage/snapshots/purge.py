@@ -101,7 +101,7 @@ def preview_purge(
         for record in records:
             if not repository.has_trees(record.trees):
                 raise not_replicated_error(describe_trees(record))
-            if findings.add(related_entries_in_view(view.at(*record.trees), path), in_snapshots):
+            if findings.add(related_entries_in_view(view.for_trees(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):
             raise NotFoundError(f"there is no record of {path}")
@@ -151,7 +151,7 @@ def contains_purged_versions(
     current: PreservedVersions = None,
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
-    found = related_entries_in_view(view.at(*record.trees), path)
+    found = related_entries_in_view(view.for_trees(*record.trees), path)
     return any(has_purged_version(trace, seen, current) and applies(*trace) for trace in found)
 
 

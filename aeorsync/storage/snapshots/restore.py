@@ -60,7 +60,7 @@ def contents_at(
     repository: Repository, path: TreePath, trees: tuple[bytes, bytes]
 ) -> Iterator[Content]:
     """Yield the contents that `restore_path` would write, for an availability check."""
-    with repository.view().at(*trees) as then:
+    with repository.view().for_trees(*trees) as then:
         for _, data in _live_entries_at(then, path):
             yield from _contents(data)
 
@@ -96,7 +96,7 @@ def restore_path(
     is in place of a parent folder.
     """
     refuse_restore(draft.view, path)
-    was = dict(_live_entries_at(draft.view.at(*trees), path))
+    was = dict(_live_entries_at(draft.view.for_trees(*trees), path))
     if not was:
         raise NotFoundError(f"{path} did not exist at that time")
     is_now = set(draft.keys_inside(path))

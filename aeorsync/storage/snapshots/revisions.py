@@ -43,7 +43,7 @@ class PastRevision:
 
     def view(self) -> View:
         """See `Revision`."""
-        return self._repository.view().at(*self._trees)
+        return self._repository.view().for_trees(*self._trees)
 
     def read(
         self, content: Content, start: int = 0, stop: int | None = None

@@ -273,7 +273,7 @@ def find_version(
             return version, None
         for snapshot in reversed(read_snapshots(view, repository.read)):
             if repository.has_trees(snapshot.trees):
-                entry = view.at(*snapshot.trees).live_entry(path)
+                entry = view.for_trees(*snapshot.trees).live_entry(path)
                 version = None if entry is None else entry.version(version_id)
                 if version is not None:
                     return version, snapshot

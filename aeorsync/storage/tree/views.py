@@ -202,7 +202,7 @@ class View:
         """Close the view, so that tree nodes only it needed can be removed."""
         self._release(self.head.seq)
 
-    def at(self, root: bytes, graves: bytes = EMPTY_ROOT) -> "View":
+    def for_trees(self, root: bytes, graves: bytes = EMPTY_ROOT) -> "View":
         """Return a view of historical trees. Close either that view or this one, not both."""
         head = msgspec.structs.replace(self.head, root=root, graves=graves)
         return View(head, self.cache, self._release)

@@ -146,7 +146,7 @@ def _check_snapshots(run: "Small", node: Node) -> None:
                 lacks_it = maker != node.id or node.put_backs
                 require(lacks_it, f"node {node.id} has lost its snapshot {snapshot.id}")
                 continue
-            found = live(view.at(*snapshot.trees).walk(system=True))
+            found = live(view.for_trees(*snapshot.trees).walk(system=True))
             require(
                 found == expected,
                 f"snapshot {snapshot.id} of node {node.id} shows {found}, not {expected}",

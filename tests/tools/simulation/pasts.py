@@ -61,7 +61,7 @@ async def _bring_back(run: Small, at: int, which: int) -> None:
 def _lacks(node: Node, root: bytes) -> bool:
     """Whether files of a tree are not all here; then nobody may bring them back."""
     with node.repository.view() as view:
-        found = [decode_entry(data) for _, data in view.at(root).walk()]
+        found = [decode_entry(data) for _, data in view.for_trees(root).walk()]
     contents = [
         version.content
         for entry in found
@@ -149,7 +149,7 @@ def _changed_in_fork(node: Node, fork: past.Fork) -> dict[bytes, bytes]:
         return {}
     with node.repository.view() as view:
         there = live(ForkView(view, fork).walk())
-        before = live(view.at(*fork.trees).walk())
+        before = live(view.for_trees(*fork.trees).walk())
     return {key: content for key, content in there.items() if before.get(key) != content}
 
 
