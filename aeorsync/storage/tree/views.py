@@ -376,7 +376,7 @@ class PinnedViews:
         max_lag: int = 1 << 63,
     ) -> None:
         self._monotonic = monotonic
-        self._places = max_views
+        self._max_views = max_views
         self._hold_s = HOLD_S if hold_s is None else hold_s
         self._most_behind = max_lag
         self._lock = threading.Lock()
@@ -413,7 +413,7 @@ class PinnedViews:
         now = self._monotonic()
         with self._lock:
             before = max(before, max(self._views, default=0) - self._most_behind)
-            extra = len(self._views) - self._places
+            extra = len(self._views) - self._max_views
             gone = [
                 seq
                 for at, (seq, (until, _)) in enumerate(self._views.items())
