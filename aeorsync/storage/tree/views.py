@@ -378,7 +378,7 @@ class PinnedViews:
         self._monotonic = monotonic
         self._max_views = max_views
         self._hold_s = HOLD_S if hold_s is None else hold_s
-        self._most_behind = max_lag
+        self._max_lag = max_lag
         self._lock = threading.Lock()
         self._views: dict[int, tuple[float, View]] = {}  # by seq, in order of expiry
 
@@ -412,7 +412,7 @@ class PinnedViews:
         """Close expired views, and the views of heads with a seq below ``before``."""
         now = self._monotonic()
         with self._lock:
-            before = max(before, max(self._views, default=0) - self._most_behind)
+            before = max(before, max(self._views, default=0) - self._max_lag)
             extra = len(self._views) - self._max_views
             gone = [
                 seq
