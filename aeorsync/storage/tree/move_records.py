@@ -34,7 +34,7 @@ _DIRECTORY_MS: Final = 3_600_000
 """How long a synced folder may take to send all of a renamed directory."""
 
 
-class Entries(Protocol):
+class EntryReader(Protocol):
     """A view or a draft."""
 
     def entry(self, key: bytes) -> Entry | None:
@@ -77,7 +77,7 @@ def arrivals_at(view: View, path: TreePath) -> Iterator[Move]:
             yield Move(*paths, *identities, when_ms=record.updated, stamp=record.stamp)
 
 
-def moved_to(entries: Entries, path: TreePath) -> Move | None:
+def moved_to(entries: EntryReader, path: TreePath) -> Move | None:
     """Return the move that left a tombstone at a path; None if it is live or was deleted."""
     gone = _winner(entries, to_key(path))
     if gone is None or not gone.deleted or gone.is_purge:
@@ -101,7 +101,7 @@ def moved_to(entries: Entries, path: TreePath) -> Move | None:
     return None
 
 
-def later_paths(entries: Entries, path: TreePath) -> Iterator[TreePath]:
+def later_paths(entries: EntryReader, path: TreePath) -> Iterator[TreePath]:
     """Yield, in order, the later paths of the entry that was moved away from a path."""
     for _ in range(_MAX_MOVES):
         move = moved_to(entries, path)
@@ -112,7 +112,7 @@ def later_paths(entries: Entries, path: TreePath) -> Iterator[TreePath]:
 
 
 def moved_from(
-    entries: Entries, path: TreePath, created: int, before: int | None = None
+    entries: EntryReader, path: TreePath, created: int, before: int | None = None
 ) -> Move | None:
     """Return the move that brought an identity to a path, or None if it was created there.
 
@@ -127,7 +127,7 @@ def moved_from(
     return None
 
 
-def earlier_moves(entries: Entries, path: TreePath, created: int) -> Iterator[Move]:
+def earlier_moves(entries: EntryReader, path: TreePath, created: int) -> Iterator[Move]:
     """Yield the moves that brought an identity to a path, newest first."""
     before = None
     for _ in range(_MAX_MOVES):
@@ -139,7 +139,7 @@ def earlier_moves(entries: Entries, path: TreePath, created: int) -> Iterator[Mo
 
 
 def _records(
-    entries: Entries, path: TreePath, name: bytes
+    entries: EntryReader, path: TreePath, name: bytes
 ) -> list[tuple[Version, TreePath, bool]]:
     """Return the move records of a path and its ancestors, newest first.
 
@@ -158,6 +158,6 @@ def _records(
     return sorted(found, key=lambda item: item[0].stamp, reverse=True)
 
 
-def _winner(entries: Entries, key: bytes) -> Version | None:
+def _winner(entries: EntryReader, key: bytes) -> Version | None:
     entry = entries.entry(key)
     return None if entry is None else visible_versions(entry).winner
