@@ -24,7 +24,7 @@ def earlier_paths(view: View, path: TreePath) -> list[TreePath]:
 
 def _moves(view: View, path: TreePath) -> Iterator[Move]:
     """Yield the direct and indirect moves whose target is a path or lies below it."""
-    waiting = list(move_records.arrivals_at(view, path))
+    waiting = list(move_records.moves_into(view, path))
     if (entry := view.entry(to_key(path))) is not None:
         created = visible_versions(entry).winner.created
         waiting += filter(None, [move_records.moved_from(view, path, created)])
@@ -37,7 +37,7 @@ def _moves(view: View, path: TreePath) -> Iterator[Move]:
         yield move
         before = move_records.moved_from(view, move.source, move.source_created, move.stamp)
         waiting += filter(None, [before])
-        inside = move_records.arrivals_at(view, move.source)
+        inside = move_records.moves_into(view, move.source)
         waiting += (one for one in inside if one.target != move.source and one.stamp < move.stamp)
 
 

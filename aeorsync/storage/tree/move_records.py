@@ -65,7 +65,7 @@ def is_record(key: bytes) -> bool:
     return key.startswith(SETTLED) and key.rpartition(b"\0")[2] in {TO, FROM}
 
 
-def arrivals_at(view: View, path: TreePath) -> Iterator[Move]:
+def moves_into(view: View, path: TreePath) -> Iterator[Move]:
     """Yield the last recorded move to a path, and to each path inside it, stale or not."""
     for key, data in view.tombstones(from_key(SETTLED + to_key(path)), system=True):
         if not key.endswith(b"\0" + FROM):
