@@ -27,7 +27,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.store.base import Store, StoredChunk, StoreSizes
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.rate_limited_clock import RateLimitedClock
-from aeorsync.storage.tree.nodes import Trees
+from aeorsync.storage.tree.nodes import TreeNodeStore
 from aeorsync.storage.tree.snapshot_records import FORKS, SNAPSHOTS
 from aeorsync.storage.tree.views import is_system_key
 
@@ -67,7 +67,7 @@ class Repository(PlainRepository):
         self._keep_versions_s = keep_versions_s
         super().__init__(store, wall, lambda: self.placement, self.version_retention_s)
         try:
-            self.trees = Trees(store, self._cache)
+            self.trees = TreeNodeStore(store, self._cache)
             # The clock that decides whether something is old enough to be removed.
             self.proven_time = RateLimitedClock(store, wall)
             # Lists the chunks that were damaged or lost on this node.

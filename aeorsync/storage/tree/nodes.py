@@ -19,7 +19,7 @@ class NodeBodies:
     rest: list[bytes]  # ids of nodes omitted because of the size limit
 
 
-class Trees:
+class TreeNodeStore:
     """The tree nodes of a repository. Blocking; safe from any thread."""
 
     def __init__(self, store: Store, cache: NodeCache) -> None:
