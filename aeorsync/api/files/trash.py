@@ -55,7 +55,7 @@ from aeorsync.storage.changes.operations import DeletedPath, list_deleted_togeth
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_move_target
-from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, refuse_restore
+from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, reject_private_restore
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -142,7 +142,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
         require_create(draft, path, call.caller.access)
         version = operations.undelete(draft, path, call.caller.access)
         if not (is_marker_type(version.media_type) and private_root(draft.view, path) == path):
-            refuse_restore(draft.view, path)  # a marker file may follow its store
+            reject_private_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
             # A peer sent another deletion in the meantime, whose data may not be on this node.
             raise StaleError(f"{path} was deleted once more meanwhile; nothing was changed")
@@ -298,7 +298,7 @@ def _find_deleted(
         visible = view.visible_at(path)
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
-        refuse_restore(view, path)
+        reject_private_restore(view, path)
         return list_deleted_together(view, path), visible is not None and access.may_list(path)
 
 

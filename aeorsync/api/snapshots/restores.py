@@ -42,7 +42,7 @@ from aeorsync.storage.snapshots.point_in_time import (
     split_restorable,
     without_private,
 )
-from aeorsync.storage.tree.private_folders import private_root, refuse_restore
+from aeorsync.storage.tree.private_folders import private_root, reject_private_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Kept
 from aeorsync.wire.responses import MomentChange
@@ -202,7 +202,7 @@ async def restore_at(
             found = differences_since(view, path, when_ms, access, around)
             if is_dry and (root := private_root(view, path)):
                 return around, found, [root]  # its clients read history this way
-            refuse_restore(view, path)
+            reject_private_restore(view, path)
             return around, *without_private(view, found)
 
     around, found, private = await call.run_queued(look)

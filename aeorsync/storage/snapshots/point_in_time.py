@@ -43,7 +43,7 @@ from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_base
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
-from aeorsync.storage.tree.private_folders import paths_to_skip, refuse_restore
+from aeorsync.storage.tree.private_folders import paths_to_skip, reject_private_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
@@ -382,7 +382,7 @@ def _write_past_versions(
     """Write the past versions of a path, and recreate any conflict between them."""
     path, key = difference.path, to_key(difference.path)
     require_put(draft, path, access)
-    refuse_restore(draft.view, path)
+    reject_private_restore(draft.view, path)
     entry = draft.entry(key)
     if (
         difference.versions[0].kind != Kind.DIRECTORY

@@ -32,7 +32,7 @@ from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.retention import snapshots_enabled
 from aeorsync.storage.snapshots.snapshots import auto_snapshot
-from aeorsync.storage.tree.private_folders import paths_to_skip, refuse_restore
+from aeorsync.storage.tree.private_folders import paths_to_skip, reject_private_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -95,7 +95,7 @@ def restore_path(
     Raises `NotFoundError` if the path did not exist in these trees, and `ConflictError` if a file
     is in place of a parent folder.
     """
-    refuse_restore(draft.view, path)
+    reject_private_restore(draft.view, path)
     was = dict(_live_entries_at(draft.view.for_trees(*trees), path))
     if not was:
         raise NotFoundError(f"{path} did not exist at that time")
@@ -115,7 +115,7 @@ def restore_version(
     """
     if path == ROOT:
         raise BadRequestError("the root has no versions")
-    refuse_restore(draft.view, path)
+    reject_private_restore(draft.view, path)
     _reject_if_folder(draft, path)
     plan: _Plan = [(to_key(path), encode_entry(Entry((version,))))]
     return _apply_plan(repository, draft, plan, parent(path))
@@ -131,7 +131,7 @@ def restore_discarded_version(
     Raises `ConflictError` if the path is a folder, or a file is in place of a parent folder.
     """
     require_put(draft, path, access)
-    refuse_restore(draft.view, path)
+    reject_private_restore(draft.view, path)
     key = to_key(path)
     entry = draft.entry(key)
     version = _with_current_restrictions(version, entry)

@@ -39,7 +39,7 @@ def is_private_part(view: View, path: TreePath, version: Version | None) -> bool
     return in_store is not None and has_store(view, in_store[0])
 
 
-def refuse_restore(view: View, path: TreePath) -> None:
+def reject_private_restore(view: View, path: TreePath) -> None:
     """Raise `ConflictError` if a path belongs to a private folder."""
     if root := private_root(view, path):
         raise ConflictError(
