@@ -11,7 +11,7 @@ Letter case is not ignored: people can see that difference.
 
 The functions here look at names only. An ordinary directory may also be called ``notes.private``,
 so a name is enough to restrict access, but never to grant access or to apply a policy. For that,
-`storage.tree.private_folders.has_store` has to confirm that the directory is a store.
+`storage.tree.private_folders.has_private_store` has to confirm that the directory is a store.
 """
 
 import unicodedata

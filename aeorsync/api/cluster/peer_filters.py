@@ -13,7 +13,7 @@ import msgspec
 from aeorsync.core.equivalent_paths import private_store_path, unicode_spellings
 from aeorsync.core.globs import escape, is_literal_path, literal_prefix
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.private_folders import has_store
+from aeorsync.storage.tree.private_folders import has_private_store
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
 
@@ -41,5 +41,5 @@ def _stored_as(view: View, glob: str) -> Iterator[str]:
     for path in unicode_spellings(stated):
         if path != stated and (view.visible_at(path) is not None or view.is_folder(path)):
             yield escape(path) + ("/**" if glob.endswith("/**") else "")
-        if has_store(view, path):
+        if has_private_store(view, path):
             yield escape(private_store_path(path))

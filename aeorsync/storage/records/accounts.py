@@ -28,7 +28,7 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.public_links import PublicLinks
-from aeorsync.storage.tree.private_folders import has_store
+from aeorsync.storage.tree.private_folders import has_private_store
 
 KEY_SCHEMA = RecordSchema(
     "api-keys", KeyRecord.from_json, api_keys.merge_records, api_keys.MAX_RECORD
@@ -106,7 +106,7 @@ class Accounts:
     def _is_private_folder(self, root: TreePath) -> bool:
         # Damage to one part of the tree must not block a key's access to other parts.
         with suppress(CorruptError), self._keys.repository.view() as view:
-            return has_store(view, root)
+            return has_private_store(view, root)
         return False
 
     def find_ancestor_key_id(self, record: KeyRecord) -> UUID:

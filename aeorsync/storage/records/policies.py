@@ -44,7 +44,7 @@ from aeorsync.storage.records.record_cache import (
     put_record,
     read_record,
 )
-from aeorsync.storage.tree.private_folders import has_store
+from aeorsync.storage.tree.private_folders import has_private_store
 from aeorsync.storage.tree.views import View
 
 POLICIES: Final = join(SYSTEM, "policies")
@@ -191,7 +191,7 @@ class Policies:
 def _build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
     folders = {policy.folder for policy in policies} - {ROOT}
     private = (
-        one for one in folders if any(has_store(view, form) for form in unicode_spellings(one))
+        one for one in folders if any(has_private_store(view, form) for form in unicode_spellings(one))
     )
     return PolicyTable(policies, private)
 

@@ -26,7 +26,7 @@ def is_in_store(view: View, path: TreePath) -> bool:
     return SUFFIX in path and private_root(view, path) not in {None, path}
 
 
-def has_store(view: View, root: TreePath) -> bool:
+def has_private_store(view: View, root: TreePath) -> bool:
     """Whether a path is a private folder, or a deleted one: protections also cover the trash."""
     return view.entry(to_key(TreePath(f"{private_store_path(root)}/{KDF_FILE}"))) is not None
 
@@ -36,7 +36,7 @@ def is_private_part(view: View, path: TreePath, version: Version | None) -> bool
     if version is not None and is_marker_type(version.media_type):
         return True
     in_store = split_store_path(path)
-    return in_store is not None and has_store(view, in_store[0])
+    return in_store is not None and has_private_store(view, in_store[0])
 
 
 def reject_private_restore(view: View, path: TreePath) -> None:
