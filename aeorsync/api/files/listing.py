@@ -47,7 +47,7 @@ from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.snapshots.revisions import Revision
-from aeorsync.storage.tree.private_folders import is_in_store
+from aeorsync.storage.tree.private_folders import is_in_private_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MAX_DEPTH, MIB
@@ -332,9 +332,9 @@ def _walk_rows(
         found = options.name.rows(
             items if max_rows is None else limit_rows(items, max_rows), before
         )
-        if is_in_store(view, folder):
+        if is_in_private_store(view, folder):
             return found
-        return (row for row in found if not is_in_store(view, row.path))  # encrypted names
+        return (row for row in found if not is_in_private_store(view, row.path))  # encrypted names
     rows = _rows_to_depth(view, folder, options.depth, start)
     return rows if max_rows is None else limit_rows(rows, max_rows)
 

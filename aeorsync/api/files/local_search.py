@@ -36,7 +36,7 @@ from aeorsync.search.finder import (
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
-from aeorsync.storage.tree.private_folders import is_in_store
+from aeorsync.storage.tree.private_folders import is_in_private_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.responses import Unanswered
 
@@ -135,7 +135,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
     path = from_key(key)
     if SUFFIX in path:
         with node.repository.view() as view:
-            if is_in_store(view, path):
+            if is_in_private_store(view, path):
                 return False
     if access.is_unrestricted:
         return True

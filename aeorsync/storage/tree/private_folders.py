@@ -21,7 +21,7 @@ def private_root(view: View, path: TreePath) -> TreePath | None:
     return _roots(view, [path]).get(path)
 
 
-def is_in_store(view: View, path: TreePath) -> bool:
+def is_in_private_store(view: View, path: TreePath) -> bool:
     """Whether a path is or is inside a private folder's store. Most paths need no lookup."""
     return SUFFIX in path and private_root(view, path) not in {None, path}
 
