@@ -42,7 +42,7 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, default_arrival
 from aeorsync.storage.commit.path_state import PathState, state_of
-from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
+from aeorsync.storage.tree.snapshot_records import DISCARDED, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
 
 Tombstone: TypeAlias = tuple[bytes | None, PathState]
@@ -100,7 +100,7 @@ def discarded_version_key(key: bytes, version_id: str) -> bytes | None:
     Returns None for system records, which are never restored, and if the key would exceed
     `MAX_PATH`.
     """
-    return _record_key(GIVEN_UP, key, version_id)
+    return _record_key(DISCARDED, key, version_id)
 
 
 def resolution_records(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone]:
@@ -182,7 +182,7 @@ def is_history_key(key: bytes) -> bool:
 
 def list_discarded_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the retained discarded versions of a path, in no particular order."""
-    for name, tombstone in _list_path_records(view, GIVEN_UP, path):
+    for name, tombstone in _list_path_records(view, DISCARDED, path):
         if _ID.match(name):
             yield PastVersion(
                 version_from_tombstone(tombstone, name), tombstone.updated, "given up"
