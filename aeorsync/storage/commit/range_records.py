@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Content, Dot, Kind, Version, decode_entry
 from aeorsync.storage.commit.path_state import PathState
-from aeorsync.storage.tree.snapshot_records import SETTLED
+from aeorsync.storage.tree.snapshot_records import RESOLVED
 
 _DIGITS: Final = 16
 
@@ -37,12 +37,12 @@ def directory_of(key: bytes) -> bytes:
 
 def record_key(kind: bytes, directory: bytes, last: Dot) -> bytes:
     """Return the key of the record whose range ends with a dot."""
-    return b"%s%s\0%s.%016x-%016x" % (SETTLED, directory, kind, *last)
+    return b"%s%s\0%s.%016x-%016x" % (RESOLVED, directory, kind, *last)
 
 
 def is_record(kind: bytes, key: bytes) -> bool:
     """Whether a key is that of a record of this kind."""
-    return key.startswith(SETTLED) and key.rpartition(b"\0")[2].startswith(kind + b".")
+    return key.startswith(RESOLVED) and key.rpartition(b"\0")[2].startswith(kind + b".")
 
 
 def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> PathState:

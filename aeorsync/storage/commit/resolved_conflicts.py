@@ -42,7 +42,7 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, default_arrival
 from aeorsync.storage.commit.path_state import PathState, state_of
-from aeorsync.storage.tree.snapshot_records import DISCARDED, HISTORY_PREFIXES, SETTLED
+from aeorsync.storage.tree.snapshot_records import DISCARDED, HISTORY_PREFIXES, RESOLVED
 from aeorsync.storage.tree.views import View, is_system_key
 
 Tombstone: TypeAlias = tuple[bytes | None, PathState]
@@ -125,7 +125,7 @@ def conflict_side_records(
     """Yield the records that store the sides of a conflict resolved by ``successor``."""
     for side in sides:
         name = f"{successor.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
-        record_key = _record_key(SETTLED, key, name + ".deleted" * side.deleted)
+        record_key = _record_key(RESOLVED, key, name + ".deleted" * side.deleted)
         yield record_key, state_of(side, deleted=True, author=side.author)
 
 
@@ -133,17 +133,17 @@ def conflict_copy_record(
     key: bytes, successor: Version, path: TreePath, copy: Version
 ) -> Tombstone:
     """Return the record that locates a copy made when ``successor`` resolved a conflict."""
-    return _record_key(SETTLED, key, f"{successor.id}.{_COPY}{copy.id}"), _symlink_tombstone(path)
+    return _record_key(RESOLVED, key, f"{successor.id}.{_COPY}{copy.id}"), _symlink_tombstone(path)
 
 
 def former_id_record(key: bytes, successor: Version, former: Version) -> Tombstone:
     """Return the record that identifies ``successor`` as a rewrite of ``former``."""
-    return _record_key(SETTLED, key, successor.id + _FORMER), _symlink_tombstone(former.id)
+    return _record_key(RESOLVED, key, successor.id + _FORMER), _symlink_tombstone(former.id)
 
 
 def was_rewritten(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
     """Whether a version was rewritten when another version was deleted."""
-    record_key = _record_key(SETTLED, key, version.id + _FORMER)
+    record_key = _record_key(RESOLVED, key, version.id + _FORMER)
     return record_key is not None and find(record_key) is not None
 
 
@@ -156,7 +156,7 @@ def former_dots(
     """
     name = version.id
     while True:
-        record_key = _record_key(SETTLED, key, name + _FORMER)
+        record_key = _record_key(RESOLVED, key, name + _FORMER)
         entry = None if record_key is None else find(record_key)
         if entry is None or author not in {None, entry.versions[0].author}:
             return
@@ -196,8 +196,8 @@ def list_resolved_sides(
 
     A side that was not discarded has the id of the version that succeeds it.
     """
-    for record_key, data in list_history_records(view, SETTLED, path):
-        key, _, name = record_key[len(SETTLED) :].rpartition(b"\0")
+    for record_key, data in list_history_records(view, RESOLVED, path):
+        key, _, name = record_key[len(RESOLVED) :].rpartition(b"\0")
         successor, _, rest = name.decode().partition(".")
         side = _SIDE.match(rest)
         if side is None or side["deleted"]:
@@ -241,7 +241,7 @@ def list_history_records(
 def find_resolved_conflict(view: View, path: TreePath, version_id: str) -> ResolvedConflict | None:
     """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
-    for name, tombstone in _list_path_records(view, SETTLED, path):
+    for name, tombstone in _list_path_records(view, RESOLVED, path):
         successor, _, rest = name.partition(".")
         side = _SIDE.match(rest)
         if successor != version_id:

@@ -20,7 +20,7 @@ from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
 from aeorsync.storage.commit.arrivals import ArrivalReader, ArrivalTime, record_key
 from aeorsync.storage.commit.replaced_versions import DELETED_MARK, dot_in_name, parse
 from aeorsync.storage.commit.resolved_conflicts import PastVersion, list_resolved_sides
-from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
+from aeorsync.storage.tree.snapshot_records import REPLACED, RESOLVED
 from aeorsync.storage.tree.views import View
 
 _SAME_COMMIT_MS: Final = 1000
@@ -104,7 +104,7 @@ class PathHistoryReader:
 
     def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
-        prefix = SETTLED + key + b"\0"
+        prefix = RESOLVED + key + b"\0"
         if not (self._records.first_key_from(prefix) or b"").startswith(prefix):
             return []
         sides = list_resolved_sides(self._view, from_key(key), self._arrivals)

@@ -20,7 +20,7 @@ import msgspec
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import MAX_PATH, ROOT, TreePath, from_key, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
-from aeorsync.storage.tree.snapshot_records import SETTLED, key_of_path
+from aeorsync.storage.tree.snapshot_records import RESOLVED, key_of_path
 from aeorsync.storage.tree.views import View
 
 TO: Final = b"moved.to"
@@ -56,18 +56,18 @@ class Move(msgspec.Struct, frozen=True, gc=False):
 
 def record_key(path: TreePath, name: bytes) -> bytes | None:
     """Return the key of the record `TO` or `FROM` of a path; None if the path is too long."""
-    key = SETTLED + to_key(path) + b"\0" + name
+    key = RESOLVED + to_key(path) + b"\0" + name
     return key if len(key) < MAX_PATH else None
 
 
 def is_record(key: bytes) -> bool:
     """Whether a key is that of a move record."""
-    return key.startswith(SETTLED) and key.rpartition(b"\0")[2] in {TO, FROM}
+    return key.startswith(RESOLVED) and key.rpartition(b"\0")[2] in {TO, FROM}
 
 
 def moves_into(view: View, path: TreePath) -> Iterator[Move]:
     """Yield the last recorded move to a path, and to each path inside it, stale or not."""
-    for key, data in view.tombstones(from_key(SETTLED + to_key(path)), system=True):
+    for key, data in view.tombstones(from_key(RESOLVED + to_key(path)), system=True):
         if not key.endswith(b"\0" + FROM):
             continue
         record = visible_versions(decode_entry(data)).winner

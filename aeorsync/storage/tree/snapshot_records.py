@@ -39,12 +39,12 @@ _FOLDERS = tuple(to_key(folder) + b"\0" for folder in (SNAPSHOTS, FORKS))
 _FORKS = to_key(FORKS) + b"\0"
 DISCARDED = to_key(join(FORKS, "given-up")) + b"\0"
 """Key prefix of discarded versions. No fork has this id."""
-SETTLED = to_key(join(FORKS, "settled")) + b"\0"
+RESOLVED = to_key(join(FORKS, "settled")) + b"\0"
 """Key prefix of the records of resolved conflicts. No fork has this id."""
 REPLACED_PATH = join(FORKS, "replaced")
 REPLACED = to_key(REPLACED_PATH) + b"\0"
 """Prefix of the keys of replaced versions; no fork has this id."""
-HISTORY_PREFIXES = DISCARDED, SETTLED, REPLACED
+HISTORY_PREFIXES = DISCARDED, RESOLVED, REPLACED
 """Key prefixes of history records. Each is followed by the path and then a name."""
 PURGES = join(SYSTEM, "purges")
 """Folder of the purge records (`storage.records.purges`)."""

@@ -18,7 +18,7 @@ from aeorsync.storage.snapshots.point_in_time import (
     restore_to_time,
     snapshots_around,
 )
-from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, SETTLED
+from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.maintenance.test_purging import carry_out, purge
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
@@ -269,7 +269,7 @@ def test_a_move_and_a_deletion_by_a_node_that_records_no_arrivals_are_dated(node
     later(clock)
     do(node, delete, "/new")
     with node.view() as view:
-        records = [row for row in view.tombstones(system=True) if row[0].startswith(SETTLED)]
+        records = [row for row in view.tombstones(system=True) if row[0].startswith(RESOLVED)]
     assert node.remove_tombstones([(key, decode_entry(data)) for key, data in records]).result()
     go_back(node, then)
     assert files(node) == {"/old": b"text"}
