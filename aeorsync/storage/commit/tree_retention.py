@@ -25,7 +25,7 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.store.base import Change, Store
 from aeorsync.storage.store.local_records import FLAG, LocalRecordMap
-from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, read_trees
+from aeorsync.storage.tree.snapshot_records import is_record_key, read_snapshots_and_forks, read_trees
 from aeorsync.storage.tree.views import NodeCache, View
 
 RETAIN_ALL_SEQ = (1 << 63) - 1
@@ -86,7 +86,7 @@ class TreeRetention:
     def update(self, view: View) -> None:
         """Read all records, check whether their trees are complete, and set the limit."""
         try:
-            snapshots, forks = read_every(view, self._reader.read)
+            snapshots, forks = read_snapshots_and_forks(view, self._reader.read)
         except CorruptError:
             # The trees of a damaged record are unknown until a peer sends the record again.
             self.retain_all_nodes()

@@ -42,7 +42,7 @@ from aeorsync.storage.tree.snapshot_records import (
     PURGES,
     Fork,
     Snapshot,
-    read_every,
+    read_snapshots_and_forks,
 )
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
@@ -107,7 +107,7 @@ class PurgeWorker:
         if not purges:
             return True
         with self._repository.view() as view:
-            snapshots, forks = read_every(view, self._repository.read)
+            snapshots, forks = read_snapshots_and_forks(view, self._repository.read)
         records: list[Record] = [*snapshots, *forks]
         # Files of a tree may have been fetched before the tree was rewritten.
         has_missed = not self._awaited <= {record.trees for record in records}

@@ -28,7 +28,7 @@ from aeorsync.storage.changes.purge import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
-from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_every
+from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_snapshots_and_forks
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100
@@ -96,7 +96,7 @@ def preview_purge(
         is_there = findings.add(related_entries_in_view(view, path), {}) or bool(
             old_versions and findings.seen
         )
-        snapshots, forks = read_every(view, repository.read)
+        snapshots, forks = read_snapshots_and_forks(view, repository.read)
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
             if not repository.has_trees(record.trees):

@@ -33,7 +33,7 @@ from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
     Fork,
     Snapshot,
-    read_every,
+    read_snapshots_and_forks,
     read_forks,
     read_snapshots,
 )
@@ -378,7 +378,7 @@ def retained_trees(repository: Repository) -> list[RetainedTree]:
     Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
     """
     with repository.view() as view:
-        found_snapshots, found_forks = read_every(view, repository.read)
+        found_snapshots, found_forks = read_snapshots_and_forks(view, repository.read)
     named: list[tuple[Snapshot | Fork, str]] = []
     named += [(one, f"snapshot {one.name}") for one in found_snapshots]
     named += [(one, f"base of fork {one.name}") for one in found_forks]

@@ -159,7 +159,7 @@ def read_forks(view: View, read: ReadContent) -> list[Fork]:
     return _read_all(view, read, FORKS, Fork)[0]
 
 
-def read_every(view: View, read: ReadContent) -> tuple[list[Snapshot], list[Fork]]:
+def read_snapshots_and_forks(view: View, read: ReadContent) -> tuple[list[Snapshot], list[Fork]]:
     """Return all snapshots and forks, for garbage collection and tree retention.
 
     Raises `CorruptError` if the bytes of a record are missing here, so its trees are unknown.
