@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.droppable_files import file_digest
 from aeorsync.storage.maintenance.eviction import read_cutoffs
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
-from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
+from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key
 from aeorsync.storage.tree.views import is_system_key
 
 LEAVES_PER_STEP: Final = 32
@@ -92,9 +92,9 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
     with repository.view() as view:
         for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):
             files = [
-                SurplusFile(key_of_path(key), version.content, is_past=True)
+                SurplusFile(history_owner_key(key), version.content, is_past=True)
                 for key, data in entries
-                if not (is_system_key(key_of_path(key)) or placement.is_limited_at(key))
+                if not (is_system_key(history_owner_key(key)) or placement.is_limited_at(key))
                 for version in _versions_with_chunks(data)
                 if version.deleted
             ]
@@ -179,7 +179,7 @@ def _find_missing_and_surplus(
             continue
         for version in _versions_with_chunks(data):
             if not belongs:
-                theirs[SurplusFile(key_of_path(key), version.content, version.deleted)] = None
+                theirs[SurplusFile(history_owner_key(key), version.content, version.deleted)] = None
             elif not version.deleted:
                 ours[version.content] = key
     held = _locally_held_chunks(repository, [*ours, *(spare.content for spare in theirs)])

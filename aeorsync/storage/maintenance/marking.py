@@ -24,7 +24,7 @@ from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuaran
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST_CHUNKS, Store
-from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
+from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key
 from aeorsync.storage.tree.views import checked
 
 FULL_PLACEMENT: Final = FullPlacement()
@@ -154,7 +154,7 @@ class GarbageMarker:
 
     def _add_remote_content(self, key: bytes, content: Content) -> None:
         """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
-        marks = self.released if self._files.has(key_of_path(key), content.hash) else self.chunks
+        marks = self.released if self._files.has(history_owner_key(key), content.hash) else self.chunks
         waiting = [(content.depth, content.refs)]
         while waiting:
             depth, refs = waiting.pop()

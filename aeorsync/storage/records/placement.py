@@ -23,7 +23,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.local_records import RAW, TEXT, LocalRecord
-from aeorsync.storage.tree.snapshot_records import key_of_path
+from aeorsync.storage.tree.snapshot_records import history_owner_key
 from aeorsync.storage.tree.views import is_system_key
 
 _MISSING_CONTENT: Final = LocalRecord("placement", "owed", RAW)
@@ -163,7 +163,7 @@ class Placement:
         """
         if not self.is_limited:
             return None
-        key = key_of_path(key)
+        key = history_owner_key(key)
         if is_system_key(key):
             return None
         path = from_key(key)

@@ -20,7 +20,7 @@ import msgspec
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import MAX_PATH, ROOT, TreePath, from_key, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
-from aeorsync.storage.tree.snapshot_records import RESOLVED, key_of_path
+from aeorsync.storage.tree.snapshot_records import RESOLVED, history_owner_key
 from aeorsync.storage.tree.views import View
 
 TO: Final = b"moved.to"
@@ -72,7 +72,7 @@ def moves_into(view: View, path: TreePath) -> Iterator[Move]:
             continue
         record = visible_versions(decode_entry(data)).winner
         if record.target.startswith("/"):
-            paths = TreePath(record.target), from_key(key_of_path(key))
+            paths = TreePath(record.target), from_key(history_owner_key(key))
             identities = record.created, record.mtime // NS_PER_MS
             yield Move(*paths, *identities, when_ms=record.updated, stamp=record.stamp)
 

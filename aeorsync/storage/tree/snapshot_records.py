@@ -128,7 +128,7 @@ def path_in_fork(key: bytes) -> TreePath | None:
     if not key.startswith(_FORKS):
         return None
     own = (
-        key_of_path(key)
+        history_owner_key(key)
         if key.startswith(HISTORY_PREFIXES)
         else key[len(_FORKS) :].partition(b"\0")[2]
     )
@@ -141,7 +141,7 @@ def path_in_purge(key: bytes) -> TreePath | None:
     return from_key(path) if path else None
 
 
-def key_of_path(key: bytes) -> bytes:
+def history_owner_key(key: bytes) -> bytes:
     """Return the key of the path that a history record belongs to, or any other key as is."""
     for prefix in HISTORY_PREFIXES:
         if key.startswith(prefix):
