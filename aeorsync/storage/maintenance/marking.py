@@ -25,7 +25,7 @@ from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlaceme
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST_CHUNKS, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key
-from aeorsync.storage.tree.views import checked
+from aeorsync.storage.tree.views import verify_node_bytes
 
 FULL_PLACEMENT: Final = FullPlacement()
 _BITS_PER_ID = 16
@@ -178,7 +178,7 @@ class GarbageMarker:
 
 def read_stored_node(store: Store, name: bytes) -> Node:
     """Read a tree node, bypassing all caches. Raises `CorruptError` if missing or damaged."""
-    return decode_node(checked(name, store.node(name)))
+    return decode_node(verify_node_bytes(name, store.node(name)))
 
 
 class BloomFilter:

@@ -7,7 +7,7 @@ from aeorsync.core.tree.diff import LocalTree
 from aeorsync.core.tree.nodes import Node
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.tree.views import NodeCache, checked
+from aeorsync.storage.tree.views import NodeCache, verify_node_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class TreeNodeStore:
             if size >= max_bytes:
                 return NodeBodies(found, missing, list(names[at:]))
             try:
-                found[name] = checked(name, self._store.node(name))
+                found[name] = verify_node_bytes(name, self._store.node(name))
                 size += len(found[name])
             except CorruptError:
                 missing.append(name)
@@ -65,7 +65,7 @@ class TreeNodeStore:
 
         Raises `CorruptError`, without changing anything, if the bytes do not match the id.
         """
-        checked(name, body)
+        verify_node_bytes(name, body)
         # A store does not replace nodes that it holds, so the damaged one is removed first.
         self._store.sweep([name], [], 0)
         self._store.put_nodes({name: body})

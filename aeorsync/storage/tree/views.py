@@ -69,7 +69,7 @@ class NodeCache:
             return EMPTY_NODE
         known = self._old.nodes.get(name)
         if known is None:
-            body = checked(name, self._store.node(name, following()))
+            body = verify_node_bytes(name, self._store.node(name, following()))
             node = decode_node(body)
             known = node, _size(node, body)
         with self._lock:
@@ -83,7 +83,7 @@ class NodeCache:
         known = self._new.nodes.get(name) or self._old.nodes.get(name)
         if known is not None:
             return known[0]
-        return decode_node(checked(name, self._store.node(name, following())))
+        return decode_node(verify_node_bytes(name, self._store.node(name, following())))
 
     def view(self) -> "View":
         """Open a consistent view of the current trees; use it in a ``with`` block."""
@@ -134,7 +134,7 @@ class NodeCache:
             self._new.size += size
 
 
-def checked(name: bytes, body: bytes) -> bytes:
+def verify_node_bytes(name: bytes, body: bytes) -> bytes:
     """Return the bytes of a tree node; raise `CorruptError` if they do not match its id."""
     if node_id(body) != name:
         raise CorruptError(f"tree node {name.hex()} does not match its hash")
