@@ -136,7 +136,9 @@ class SnapshotTreeFetcher:
 
     async def _fetch_nodes(self, descent: RemoteTreeWalk, names: Sequence[bytes]) -> None:
         missing = set(
-            (await blocking.run(self._repository.trees.read_encoded_nodes, names, _MAX_BYTES)).missing
+            (
+                await blocking.run(self._repository.trees.read_encoded_nodes, names, _MAX_BYTES)
+            ).missing
         )
         for remote in self._source.peers():
             missing = await self._fetch_nodes_from_peer(remote, descent, missing)

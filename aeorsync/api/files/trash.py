@@ -55,7 +55,11 @@ from aeorsync.storage.changes.operations import DeletedPath, list_deleted_togeth
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_move_target
-from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, reject_private_restore
+from aeorsync.storage.tree.private_folders import (
+    paths_to_skip,
+    private_root,
+    reject_private_restore,
+)
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 

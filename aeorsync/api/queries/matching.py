@@ -21,7 +21,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.blocking import raise_if_cancelled
-from aeorsync.storage.tree.views import Child, below
+from aeorsync.storage.tree.views import Child, key_range_inside
 from aeorsync.wire.headers import NS_PER_MS
 
 Fact = Literal["size", "mtime", "created_at", "updated_at"]
@@ -94,7 +94,7 @@ class FileQuery:
     _stop: bytes | None = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
-        first, stop = below(to_key(self.folder))
+        first, stop = key_range_inside(to_key(self.folder))
         object.__setattr__(self, "_first", first)
         object.__setattr__(self, "_stop", stop)
 

@@ -45,7 +45,7 @@ from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
-from aeorsync.storage.tree.views import below
+from aeorsync.storage.tree.views import key_range_inside
 from aeorsync.wire.blobs import ConfigReply
 from aeorsync.wire.invitations import Invitee
 from aeorsync.wire.peers import JoinReply, JoinRequest
@@ -62,7 +62,7 @@ example after a merge prompt."""
 EXIT_WOULD_MERGE: Final = 13
 """Exit code: joining would merge two clusters, and the user has not agreed to that."""
 _MAX_LISTED_PEERS: Final = 3
-_SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
+_SYSTEM_KEYS: Final = (to_key(SYSTEM), key_range_inside(to_key(SYSTEM))[1])
 
 
 @dataclass(frozen=True, slots=True)

@@ -179,7 +179,9 @@ def _find_missing_and_surplus(
             continue
         for version in _versions_with_chunks(data):
             if not belongs:
-                theirs[SurplusFile(history_owner_key(key), version.content, version.deleted)] = None
+                theirs[SurplusFile(history_owner_key(key), version.content, version.deleted)] = (
+                    None
+                )
             elif not version.deleted:
                 ours[version.content] = key
     held = _locally_held_chunks(repository, [*ours, *(spare.content for spare in theirs)])

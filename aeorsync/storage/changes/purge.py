@@ -39,7 +39,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import FORKS, HISTORY_PREFIXES, REPLACED
-from aeorsync.storage.tree.views import View, below
+from aeorsync.storage.tree.views import View, key_range_inside
 
 KeyedEntry: TypeAlias = tuple[bytes, Entry]
 """A tree key and its entry."""
@@ -231,7 +231,7 @@ def _is_covered_deletion(version: Version, seen: Mapping[int, int]) -> bool:
 
 def _list_child_keys(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:
     """Yield the keys of the direct children of a folder."""
-    start, stop = below(folder)
+    start, stop = key_range_inside(folder)
     while (found := next(merkle.scan(root, read, start, stop), None)) is not None:
         inside = folder + b"\0" + found[0][len(folder) + 1 :].partition(b"\0")[0]
         yield inside

@@ -32,7 +32,7 @@ from aeorsync.storage.commit.path_state import PathState, kind_of, live_versions
 from aeorsync.storage.commit.resolved_conflicts import Tombstone, resolution_records
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
-from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
+from aeorsync.storage.tree.views import NodeCache, View, is_system_key, is_within, key_range_inside
 
 MAX_OPEN_VERSIONS = 64
 """Maximum concurrent versions that clients may write to a path before resolving them."""
@@ -228,7 +228,7 @@ class Draft:
     def has_inside(self, key: bytes) -> bool:
         """Whether anything is live below a key."""
         self._read_subtrees.add(key)
-        start, _ = below(key)
+        start, _ = key_range_inside(key)
         if not is_within(self._first_edited(start), key):
             return is_within(self._live.first_key_from(start), key)
         return any(dict(self._edited_inside(key)).values()) or bool(
@@ -266,7 +266,7 @@ class Draft:
 
     def _edited_inside(self, folder: bytes) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a folder that this draft has edited, and whether each is live."""
-        start, stop = below(folder)
+        start, stop = key_range_inside(folder)
         order = self._sorted_edited_keys
         first = bisect_left(order, start)
         last = len(order) if stop is None else bisect_left(order, stop)

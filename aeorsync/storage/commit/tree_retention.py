@@ -25,7 +25,11 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.store.base import Change, Store
 from aeorsync.storage.store.local_records import FLAG, LocalRecordMap
-from aeorsync.storage.tree.snapshot_records import is_record_key, read_snapshots_and_forks, read_trees
+from aeorsync.storage.tree.snapshot_records import (
+    is_record_key,
+    read_snapshots_and_forks,
+    read_trees,
+)
 from aeorsync.storage.tree.views import NodeCache, View
 
 RETAIN_ALL_SEQ = (1 << 63) - 1

@@ -154,7 +154,9 @@ class GarbageMarker:
 
     def _add_remote_content(self, key: bytes, content: Content) -> None:
         """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
-        marks = self.released if self._files.has(history_owner_key(key), content.hash) else self.chunks
+        marks = (
+            self.released if self._files.has(history_owner_key(key), content.hash) else self.chunks
+        )
         waiting = [(content.depth, content.refs)]
         while waiting:
             depth, refs = waiting.pop()

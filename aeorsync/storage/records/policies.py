@@ -191,7 +191,9 @@ class Policies:
 def _build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
     folders = {policy.folder for policy in policies} - {ROOT}
     private = (
-        one for one in folders if any(has_private_store(view, form) for form in unicode_spellings(one))
+        one
+        for one in folders
+        if any(has_private_store(view, form) for form in unicode_spellings(one))
     )
     return PolicyTable(policies, private)
 

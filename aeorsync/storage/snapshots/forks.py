@@ -46,7 +46,7 @@ from aeorsync.storage.commit.resolved_conflicts import Tombstone
 from aeorsync.storage.records.record_cache import delete_record
 from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork
-from aeorsync.storage.tree.views import View, below
+from aeorsync.storage.tree.views import View, key_range_inside
 
 DELETION_MARKER_TYPE = "\0gone"
 """Content type that marks a deletion in a fork. No HTTP header can contain this value."""
@@ -98,10 +98,12 @@ class ForkView(View):
                 yield own, self._base.live_data(own), self.live_data(own)
 
     def folder_digest(self, folder: TreePath) -> bytes:
-        return self._base.folder_digest(folder) + self._changed.folder_digest(_overlay_path(self.fork, folder))
+        return self._base.folder_digest(folder) + self._changed.folder_digest(
+            _overlay_path(self.fork, folder)
+        )
 
     def has_inside(self, key: bytes) -> bool:
-        return next(self.live_items(*below(key)), None) is not None
+        return next(self.live_items(*key_range_inside(key)), None) is not None
 
 
 class ForkDraft(Draft):

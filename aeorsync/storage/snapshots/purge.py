@@ -28,7 +28,13 @@ from aeorsync.storage.changes.purge import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
-from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_snapshots_and_forks
+from aeorsync.storage.tree.snapshot_records import (
+    FORKS,
+    Fork,
+    Snapshot,
+    path_in_fork,
+    read_snapshots_and_forks,
+)
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100
@@ -101,7 +107,9 @@ def preview_purge(
         for record in records:
             if not repository.has_trees(record.trees):
                 raise not_replicated_error(describe_trees(record))
-            if findings.add(related_entries_in_view(view.for_trees(*record.trees), path), in_snapshots):
+            if findings.add(
+                related_entries_in_view(view.for_trees(*record.trees), path), in_snapshots
+            ):
                 names.append(record.name)
         if not (is_there or names):
             raise NotFoundError(f"there is no record of {path}")

@@ -33,9 +33,9 @@ from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
     Fork,
     Snapshot,
-    read_snapshots_and_forks,
     read_forks,
     read_snapshots,
+    read_snapshots_and_forks,
 )
 from aeorsync.storage.tree.views import is_system_key
 

@@ -76,7 +76,9 @@ class NodeCache:
             self._cache_node(name, *known)
         return known[0]
 
-    def read_uncached(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
+    def read_uncached(
+        self, name: bytes, following: Callable[[], Collection[bytes]] = tuple
+    ) -> Node:
         """Return a node as `read` does, but do not add it to the cache."""
         if name == EMPTY_ROOT:
             return EMPTY_NODE
@@ -220,7 +222,9 @@ class View:
     def folder_digest(self, folder: TreePath) -> bytes:
         """Return a hash that changes whenever anything live in a folder changes."""
         whole = blake3()
-        for part in merkle.summarize_range(self.head.root, self._read, *below(to_key(folder))):
+        for part in merkle.summarize_range(
+            self.head.root, self._read, *key_range_inside(to_key(folder))
+        ):
             whole.update(len(part).to_bytes(4) + part)
         return whole.digest()
 
@@ -243,7 +247,7 @@ class View:
 
     def has_inside(self, key: bytes) -> bool:
         """Whether anything live lies below a key."""
-        return merkle.has_key_in_range(self.head.root, self._read, *below(key))
+        return merkle.has_key_in_range(self.head.root, self._read, *key_range_inside(key))
 
     def is_folder(self, path: TreePath) -> bool:
         """Whether a path is a folder: by its entry, or because it has contents."""
@@ -263,7 +267,7 @@ class View:
         """
         key = to_key(folder)
         prefix = key + b"\0" if key else b""
-        start, stop = below(key)
+        start, stop = key_range_inside(key)
         if after:
             start = prefix + after[len(prefix) :].partition(b"\0")[0] + b"\x01"
         items = self.live_items(start, stop)
@@ -323,7 +327,7 @@ class View:
         return stop - start
 
 
-def below(key: bytes) -> tuple[bytes, bytes | None]:
+def key_range_inside(key: bytes) -> tuple[bytes, bytes | None]:
     """Return the key range of everything inside a folder, without the folder itself."""
     return (key + b"\0", key + b"\x01") if key else (b"", None)
 
@@ -337,7 +341,7 @@ def is_within(first: bytes | None, folder: bytes) -> bool:
 
 def _ranges(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes, bytes | None]]:
     """Return the key ranges in a folder after a key, with system keys only if ``system``."""
-    start, stop = below(to_key(folder))
+    start, stop = key_range_inside(to_key(folder))
     if after:
         start = max(start, after + b"\0")
     if system:
@@ -364,8 +368,8 @@ class PinnedViews:
     - A live query reports the changes since the tree that its client has, even after a
       disconnection. The `LIVE_QUERY_…` constants limit these trees.
 
-    At most ``max_views`` views are retained, each for ``hold_s`` seconds (`HOLD_S` if None) or until
-    it is ``max_lag`` changes old.
+    At most ``max_views`` views are retained, each for ``hold_s`` seconds (`HOLD_S` if None) or
+    until it is ``max_lag`` changes old.
     """
 
     def __init__(

@@ -67,7 +67,9 @@ def test_tree_contents_are_readable_during_concurrent_writes(
     for name in names:
         put(other, name, name.encode())
     put_many(node, names, b"new")
-    node.trees.put(other.trees.read_encoded_nodes([*tree_nodes(other, other.head.root)], 1 << 30).found)
+    node.trees.put(
+        other.trees.read_encoded_nodes([*tree_nodes(other, other.head.root)], 1 << 30).found
+    )
     contents = contents_of_tree(node, other.head.root)
     found = [next(contents)]
     for body in (b"newer", b"newest", b"last"):

@@ -120,7 +120,9 @@ def test_write_reads_nothing_back_and_evicts_replaced_tree_nodes(
         assert len(files(node)) == 100
     live = NodeCache(node.store)
     assert len(list(merkle.scan(node.head.root, live.read))) == 100
-    assert live.cached_bytes <= node._cache.cached_bytes < 1.5 * live.cached_bytes  # freed by the next write
+    assert (
+        live.cached_bytes <= node._cache.cached_bytes < 1.5 * live.cached_bytes
+    )  # freed by the next write
 
 
 def test_idle_tree_nodes_are_evicted_and_active_ones_stay(node: Repository) -> None:
