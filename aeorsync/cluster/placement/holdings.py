@@ -104,7 +104,7 @@ class StorageConfirmations:
 
     # Releasing local files
 
-    async def release(self) -> DroppableFiles:
+    async def find_releasable_files(self) -> DroppableFiles:
         """Return the files that this node may drop."""
         self.has_surplus = False
         if not await blocking.run(self._may_release):

@@ -112,14 +112,14 @@ async def test_confirmed_file_is_retained_for_a_while_despite_policy_changes(
     await it.say(2, ("attic" if node.id % 2 else "cellar",))
     assert not node.placement.is_placed_here(it.key)
     await it.run.quiet()
-    assert not (await node.holdings.release()).has(it.key, it.content.hash)
+    assert not (await node.holdings.find_releasable_files()).has(it.key, it.content.hash)
     it.run.world.now += int(RETENTION_PROMISE_S * 1000) + 1
-    assert (await node.holdings.release()).has(it.key, it.content.hash)
+    assert (await node.holdings.find_releasable_files()).has(it.key, it.content.hash)
 
 
 @pytest.mark.parametrize("sleeps", [False, True])
 async def test_confirmations_from_holders_expire(it: Story, *, sleeps: bool) -> None:
-    released = await it.writer.holdings.release()
+    released = await it.writer.holdings.find_releasable_files()
     assert it.has(released)
     if sleeps:  # during suspend, only the wall clock advances
         it.writer.clock.offset += int(CONFIRMATION_LIFETIME_S * 1000)
@@ -129,7 +129,7 @@ async def test_confirmations_from_holders_expire(it: Story, *, sleeps: bool) -> 
 
 
 async def test_confirming_a_file_cancels_its_pending_release(it: Story) -> None:
-    released = await it.writer.holdings.release()
+    released = await it.writer.holdings.find_releasable_files()
     others = frozenset(node.id for node in it.run.up() if node is not it.writer)
     it.writer.placement.failed = others
     assert await it.asks(it.writer)
@@ -138,8 +138,8 @@ async def test_confirming_a_file_cancels_its_pending_release(it: Story) -> None:
 
 
 async def test_second_release_invalidates_the_first(it: Story) -> None:
-    first = await it.writer.holdings.release()
-    second = await it.writer.holdings.release()
+    first = await it.writer.holdings.find_releasable_files()
+    second = await it.writer.holdings.find_releasable_files()
     assert (it.has(first), it.has(second)) == (False, True)
 
 

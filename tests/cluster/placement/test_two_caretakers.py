@@ -65,7 +65,7 @@ class Process:
 
     def release(self) -> DroppableFiles:
         """Ask other nodes which local files may be dropped."""
-        return asyncio.run(self.holdings.release())
+        return asyncio.run(self.holdings.find_releasable_files())
 
     def drop(self, released: DroppableFiles) -> int:
         """Collect garbage and return the number of deleted chunks."""

@@ -468,7 +468,7 @@ class Placed(Small):
             if node.disk.is_dead:
                 raise CrashedError(node.disk)
 
-        released = await node.holdings.release()
+        released = await node.holdings.find_releasable_files()
         meanwhile()
         node.collector.run(deleted=deleted, released=released, check=meanwhile)
 
