@@ -110,7 +110,7 @@ class StorageConfirmations:
         if not await blocking.run(self._may_release):
             return NO_DROPPABLE_FILES
         digest = await blocking.run(lambda: self._placement.digest)
-        surplus = await blocking.run(self._spare)
+        surplus = await blocking.run(self._find_surplus_files)
         released = await blocking.run(self._begin_release, surplus, digest)
         if not released:
             return released
@@ -128,7 +128,7 @@ class StorageConfirmations:
         # A node that is leaving keeps all of its files.
         return self._placement.is_limited and not self._placement.is_leaving
 
-    def _spare(self) -> list[SurplusFile]:
+    def _find_surplus_files(self) -> list[SurplusFile]:
         surplus: list[SurplusFile] = []
         with closing(scan_placement(self.repository)) as steps:
             for found in steps:
