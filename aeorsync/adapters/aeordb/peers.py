@@ -243,7 +243,7 @@ class AeordbPeers:
                     break
                 cursor = step.cursor
                 filler.add(step)
-            turn = filler.note(self._wall.now_ms())
+            turn = filler.record_sent_states(self._wall.now_ms())
         next_token = format_token(link, turn, cursor, mark)
         return page.reply(next_token, more=not is_caught_up(cursor, head), full=False)
 
@@ -287,7 +287,7 @@ class _PageFiller:
         self._sent[key] = state
         self._page.add_for(key, entry, 0 if observed is None else observed.kind)
 
-    def note(self, now_ms: int) -> int:
+    def record_sent_states(self, now_ms: int) -> int:
         """Record the states that the page sends, and return the response number."""
         self._book.clear_pending(self._link, self._in_sync)
         return self._book.record_sent_states(self._link, self._sent, now_ms)
