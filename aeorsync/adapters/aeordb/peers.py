@@ -201,7 +201,7 @@ class AeordbPeers:
         pullers = AeordbPullerResolver(
             links, rights, self._book, PeerConnectionStore(self._repository)
         )
-        puller = await pullers.find(request)
+        puller = await pullers.identify(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, peer_scope=puller.scope)
         if not puller.is_ready:
             head = self._repository.head
@@ -337,7 +337,7 @@ class AeordbPullerResolver:
     state_store: AeordbStateStore
     connection_store: PeerConnectionStore
 
-    async def find(self, request: VersionlessPullRequest) -> AeordbPuller:
+    async def identify(self, request: VersionlessPullRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
         links, since = list(self.links.values()), request.since
         token = None if since is None else parse_token(since)
