@@ -130,7 +130,7 @@ class AeordbRemote:
         self._connection = connection
         self.address = connection.address
 
-    async def look(self) -> HealthProbe:
+    async def probe_health(self) -> HealthProbe:
         """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
         return HealthProbe(
@@ -192,7 +192,7 @@ class AeordbPeer:
     async def check_sync_blocker(self, wall: WallClock) -> str | None:
         """Check the node's health and clock. Return the reason why syncing is blocked, or None."""
         began, sent = wall.monotonic(), wall.now_ms()
-        probe = await self.remote.look()
+        probe = await self.remote.probe_health()
         trip = (wall.monotonic() - began) * 1e3
         if probe.health.status not in _RUNNING_STATUSES:
             return f"the peer reports the status {probe.health.status!r:.50}"
@@ -211,7 +211,7 @@ async def identify_peer(remote: PeerClient) -> AeordbPeer:
     """Identify the AeorDB node behind a peer that does not support clock probes."""
     calls = AeordbRemote(remote.connection)
     try:
-        await calls.look()
+        await calls.probe_health()
     except BadRequestError as error:
         raise UnavailableError(
             f"neither aeorsync nor AeorDB answers at {remote.address}; check the address"
