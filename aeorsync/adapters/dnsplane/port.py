@@ -126,7 +126,7 @@ class ClusterPort:
             records = snapshot.records or ()
             at_s = snapshot.timestamp_unix
             changed = import_snapshot(self._files, sender, records, at_s)
-            self._senders.note(snapshot)
+            self._senders.record_import(snapshot)
         except AeorError as error:
             _log.warning("records not imported", sender=sender, reason=error.message)
         else:

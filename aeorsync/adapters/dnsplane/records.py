@@ -264,7 +264,7 @@ class SnapshotTracker:
             return True
         return max(snapshot.seq, 1) > last[0] or (snapshot.timestamp_unix or 0) > last[1]
 
-    def note(self, snapshot: Snapshot) -> None:
+    def record_import(self, snapshot: Snapshot) -> None:
         """Record that a snapshot was imported. Durable on return."""
         last = max(snapshot.seq, 1), snapshot.timestamp_unix or 0
         _SENDERS.at(snapshot.node_id).write(self._repository, last)

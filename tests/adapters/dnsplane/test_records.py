@@ -94,7 +94,7 @@ def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
 
 def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Repository) -> None:
     senders = SnapshotTracker(RecordFiles(repository))
-    senders.note(Snapshot("x", 9, 1000))
+    senders.record_import(Snapshot("x", 9, 1000))
     assert not senders.is_newer(Snapshot("x", 9, 1000))
     assert not senders.is_newer(Snapshot("x", 8, 1000))
     assert senders.is_newer(Snapshot("x", 10, 900))
