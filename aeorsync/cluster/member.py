@@ -157,13 +157,15 @@ class Member:
         )
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
-        self.holdings = StorageConfirmations(repository, links, wall)
-        self.rebalancer = Rebalancer(self.holdings, self.content_fetcher, defaults.replace_after_s)
+        self.confirmations = StorageConfirmations(repository, links, wall)
+        self.rebalancer = Rebalancer(
+            self.confirmations, self.content_fetcher, defaults.replace_after_s
+        )
         whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTreeFetcher(repository, whole)
         self.departure = Departure(
-            self._context, self.holdings, self.guarantees, self.snapshot_trees
+            self._context, self.confirmations, self.guarantees, self.snapshot_trees
         )
         self.versionless = versionless
         self.links = PeerConnectionRegistry(

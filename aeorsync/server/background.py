@@ -213,7 +213,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         surplus = _GcTrigger(
             node,
             GC_SURPLUS_SCHEDULE_ID,
-            lambda: node.member.holdings.has_surplus,
+            lambda: node.member.confirmations.has_surplus,
             _MAX_SURPLUS_GC_PAUSE_S,
         )
         while True:

@@ -167,7 +167,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
         raise TooLargeError(
             f"a request may list at most {MAX_PER_REQUEST} files, and as many trees"
         )
-    holdings = call.node.member.holdings
+    holdings = call.node.member.confirmations
     whole = await blocking.run(holdings.complete_trees, request.trees)
     reply = await holdings.confirm_stored_files(request.files)
     return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))

@@ -100,7 +100,7 @@ async def collect(
     began = node.wall.monotonic()
     if not dry_run:
         publish_event(node, "gc_started", {"dry_run": False})
-    released = await node.member.holdings.find_releasable_files()
+    released = await node.member.confirmations.find_releasable_files()
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
     found = await blocking.run(run, progress=progress, check=check)
     if not dry_run:
