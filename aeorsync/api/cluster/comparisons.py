@@ -26,8 +26,8 @@ from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_o
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
-from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import (
     BadRequestError,

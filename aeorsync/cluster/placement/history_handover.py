@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement.holdings import (
+from aeorsync.cluster.placement.confirmations import (
     MAX_PER_REQUEST,
     StorageConfirmations,
     find_contents,

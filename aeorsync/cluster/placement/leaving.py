@@ -27,8 +27,8 @@ from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
+from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST, StorageConfirmations
 from aeorsync.cluster.placement.history_handover import HistoryHandover
-from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, StorageConfirmations
 from aeorsync.cluster.placement.survey import SurplusFile, iter_replicated_files, scan_placement
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key

@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, StorageConfirmations
+from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR, StorageConfirmations
 from aeorsync.cluster.placement.survey import (
     SurveyResult,
     is_stored_locally,

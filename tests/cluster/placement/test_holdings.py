@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.placement import holdings
-from aeorsync.cluster.placement.holdings import (
+from aeorsync.cluster.placement import confirmations
+from aeorsync.cluster.placement.confirmations import (
     CONFIRMATION_LIFETIME_S,
     RETENTION_PROMISE_S,
     StorageConfirmations,
@@ -92,7 +92,7 @@ async def test_tree_nodes_shared_by_snapshots_are_read_once_for_confirmation(
         put(ours, f"/d/{name}", b"new")
     old["/d/0"] = b"never there"
     files = [HeldFile(path, content_hash(body).hex()) for path, body in old.items()]
-    monkeypatch.setattr(holdings, "past_versions", lambda *_: ())  # thinned out by now
+    monkeypatch.setattr(confirmations, "past_versions", lambda *_: ())  # thinned out by now
     with patch.object(NodeCache, "read", autospec=True, side_effect=NodeCache.read) as read:
         reply = await StorageConfirmations(ours, dict, FakeClock()).confirm_stored_files(files)
     assert reply.held == list(range(1, 300))
@@ -187,7 +187,7 @@ async def test_incomplete_snapshot_tree_does_not_block_other_confirmations(
 ) -> None:
     put(ours, "/a", b"a")
     monkeypatch.setattr(
-        holdings, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"}
+        confirmations, "retained_roots", lambda _: {content_hash(b"absent"): "snapshot"}
     )
     files = [HeldFile("/a", content_hash(body).hex()) for body in (b"then", b"a")]
     assert (

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement import rebalancer as fetching
-from aeorsync.cluster.placement.holdings import StorageConfirmations
+from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.placement.survey import iter_missing_old_versions
 from aeorsync.core.paths import from_key, parse, to_key

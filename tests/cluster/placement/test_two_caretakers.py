@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.cluster.placement.holdings import StorageConfirmations
+from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.maintenance.collector import GarbageCollector

@@ -23,8 +23,8 @@ import msgspec
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
+from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
-from aeorsync.cluster.placement.holdings import StorageConfirmations
 from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
