@@ -56,7 +56,7 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.cluster.placement.leaving import Departure
+from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher

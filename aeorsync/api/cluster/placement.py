@@ -16,7 +16,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.links.peer_connection import PeerConnection, active_aeorsync_connections
-from aeorsync.cluster.placement.leaving import LeavingState
+from aeorsync.cluster.placement.departure import LeavingState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.placement import PARTITIONS, partition_of

@@ -56,7 +56,7 @@ class Role(msgspec.Struct, frozen=True):
     replica_only: bool = False  # whether the node only receives files
     reject_local_writes: bool = False  # whether the node rejects client writes
     # Whether the node is about to leave the cluster. It then also rejects client writes, and other
-    # nodes take over its content (`cluster.placement.leaving`).
+    # nodes take over its content (`cluster.placement.departure`).
     leaving: bool = False
     given: tuple[str, ...] = ()  # names of the fields set by the node's own settings
 

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
-from aeorsync.cluster.placement import leaving
-from aeorsync.cluster.placement.leaving import Departure, FileHandover
+from aeorsync.cluster.placement import departure
+from aeorsync.cluster.placement.departure import Departure, FileHandover
 from aeorsync.cluster.placement.survey import SurplusFile
 from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
@@ -46,7 +46,7 @@ class Holders:
 
 @pytest.fixture(autouse=True)
 def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leaving, "RETRY_S", 0)
+    monkeypatch.setattr(departure, "RETRY_S", 0)
     ours.placement = Keeps(is_leaving=True)
     put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
 

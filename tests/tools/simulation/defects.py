@@ -13,7 +13,7 @@ from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.cluster.placement.leaving import FileHandover
+from aeorsync.cluster.placement.departure import FileHandover
 from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from aeorsync.cluster.acknowledgements.voters import Voters
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
-from aeorsync.cluster.placement.leaving import Departure
+from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.errors import AeorError, QuorumError
 from aeorsync.storage.tree.views import is_system_key

@@ -24,8 +24,8 @@ from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
-from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
