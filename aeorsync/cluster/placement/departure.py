@@ -28,8 +28,12 @@ from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST, StorageConfirmations
+from aeorsync.cluster.placement.content_scan import (
+    SurplusFile,
+    iter_replicated_files,
+    scan_placement,
+)
 from aeorsync.cluster.placement.history_handover import HistoryHandover
-from aeorsync.cluster.placement.survey import SurplusFile, iter_replicated_files, scan_placement
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob

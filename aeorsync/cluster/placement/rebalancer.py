@@ -5,9 +5,9 @@ others take over its copies, or a user changed a folder's number of copies. Cont
 if an entry came from a node that did not have the file, or if a user copied such a file on this
 node.
 
-`Rebalancer` compares the local content with the placement (`cluster.placement.survey`), but only
-after such an event. It then fetches over the links to the nodes that may have the content, within
-their bandwidth limits.
+`Rebalancer` compares the local content with the placement (`cluster.placement.content_scan`), but
+only after such an event. It then fetches over the links to the nodes that may have the content,
+within their bandwidth limits.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR, StorageConfirmations
-from aeorsync.cluster.placement.survey import (
+from aeorsync.cluster.placement.content_scan import (
     SurveyResult,
     is_stored_locally,
     iter_missing_old_versions,

@@ -9,8 +9,8 @@ import pytest
 
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
 from aeorsync.cluster.placement import departure
+from aeorsync.cluster.placement.content_scan import SurplusFile
 from aeorsync.cluster.placement.departure import Departure, FileHandover
-from aeorsync.cluster.placement.survey import SurplusFile
 from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository

@@ -9,8 +9,8 @@ import pytest
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement import rebalancer as fetching
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.cluster.placement.content_scan import iter_missing_old_versions
 from aeorsync.cluster.placement.rebalancer import Rebalancer
-from aeorsync.cluster.placement.survey import iter_missing_old_versions
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
