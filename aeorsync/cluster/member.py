@@ -27,18 +27,21 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencyGuarantees,
     ConsistencySettings,
 )
-from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.mesh import Mesh
-from aeorsync.cluster.links.peer_connection import PeerConnection, active_aeorsync_connections
-from aeorsync.cluster.links.registry import (
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.mesh import Mesh
+from aeorsync.cluster.connections.peer_connection import (
+    PeerConnection,
+    active_aeorsync_connections,
+)
+from aeorsync.cluster.connections.registry import (
     PeerConnectionRegistry,
     PresenceWatch,
     fetch_node_id,
     notify_removal,
     set_remote_direction,
 )
-from aeorsync.cluster.links.versionless import VersionlessPeers
+from aeorsync.cluster.connections.versionless import VersionlessPeers
+from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import RejectionState, Roster

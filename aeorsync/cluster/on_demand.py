@@ -7,7 +7,10 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.peer_connection import PeerConnection, active_aeorsync_connections
+from aeorsync.cluster.connections.peer_connection import (
+    PeerConnection,
+    active_aeorsync_connections,
+)
 from aeorsync.errors import AeorError
 from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 

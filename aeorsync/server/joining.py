@@ -24,7 +24,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.links.registry import reverse_direction, set_remote_direction
+from aeorsync.cluster.connections.registry import reverse_direction, set_remote_direction
 from aeorsync.cluster.member import NO_PEER_SETTINGS, Member
 from aeorsync.cluster.members.join import (
     EXIT_REFUSED,

@@ -37,8 +37,8 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.versionless import VersionlessPeers
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster

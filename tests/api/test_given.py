@@ -9,10 +9,10 @@ from typing import Any, cast
 import msgspec
 import pytest
 
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.registry import PeerConnectionRegistry
 from aeorsync.cluster.feed import contents_of
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.auth.tokens import SYNC_SCOPE

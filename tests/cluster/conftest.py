@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from aeorsync.cluster.links import peer_connection as link_module
-from aeorsync.cluster.links import session
+from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import session
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
 from tests.support.peer import FakePeer

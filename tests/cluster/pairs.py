@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.session import keep_connected
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.session import keep_connected
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     CursorRecord,

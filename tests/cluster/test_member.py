@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from aeorsync.cluster import on_demand
-from aeorsync.cluster.links import peer_connection as link_module
-from aeorsync.cluster.links import registry, session
+from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import registry, session
 from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.commit.draft import Draft

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.links import loops
+from aeorsync.cluster.connections import loops
 from tests.nodes.conftest import hidden_pair, seconds_until
 from tests.support.nodes import NodeProcess, Pair, settle, wait_until
 

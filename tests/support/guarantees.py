@@ -7,8 +7,8 @@ from aeorsync.cluster.acknowledgements.guarantees import (
     ConsistencyGuarantees,
     ConsistencySettings,
 )
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.runtime.clock import WallClock

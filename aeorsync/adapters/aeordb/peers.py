@@ -1,4 +1,4 @@
-"""Syncs files with AeorDB nodes, implementing `cluster.links.versionless`.
+"""Syncs files with AeorDB nodes, implementing `cluster.connections.versionless`.
 
 *Pulling.* An AeorDB node supports no clock probes, event stream or wake-up calls. A session
 therefore checks its health instead, and pulls at every sync interval.
@@ -49,6 +49,13 @@ from aeorsync.adapters.aeordb.states import (
     union_vectors,
 )
 from aeorsync.api.cluster.diff import DiffPage
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.session import ClockOffError
+from aeorsync.cluster.connections.status import (
+    HEARTBEAT_AFTER_RESPONSE_S,
+    VERSIONLESS_HEARTBEAT_INTERVALS,
+)
+from aeorsync.cluster.connections.versionless import VersionlessPullRequest
 from aeorsync.cluster.feed import (
     FeedStep,
     ReaderFilter,
@@ -57,13 +64,6 @@ from aeorsync.cluster.feed import (
     is_caught_up,
     iter_changes,
 )
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.session import ClockOffError
-from aeorsync.cluster.links.status import (
-    HEARTBEAT_AFTER_RESPONSE_S,
-    VERSIONLESS_HEARTBEAT_INTERVALS,
-)
-from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, intersect_scopes
 from aeorsync.cluster.pull.cycle import CycleReport

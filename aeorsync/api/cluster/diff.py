@@ -35,6 +35,7 @@ from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.cluster.connections.versionless import VersionlessPullRequest
 from aeorsync.cluster.feed import (
     FeedStep,
     ReaderFilter,
@@ -48,7 +49,6 @@ from aeorsync.cluster.feed import (
     read_page,
 )
 from aeorsync.cluster.inline import inline_frames
-from aeorsync.cluster.links.versionless import VersionlessPullRequest
 from aeorsync.core import etags
 from aeorsync.core.globs import Filter, check_match_cost, validate_peer_globs
 from aeorsync.core.hashing import HASH_SIZE

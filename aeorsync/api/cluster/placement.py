@@ -15,7 +15,10 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.links.peer_connection import PeerConnection, active_aeorsync_connections
+from aeorsync.cluster.connections.peer_connection import (
+    PeerConnection,
+    active_aeorsync_connections,
+)
 from aeorsync.cluster.placement.departure import LeavingState
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.paths import ROOT, TreePath, parse

@@ -33,7 +33,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
+from aeorsync.cluster.connections.peer_connection import active_aeorsync_connections
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import (

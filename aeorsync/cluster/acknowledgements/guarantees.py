@@ -16,8 +16,8 @@ import msgspec
 
 from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.paths import TreePath, from_key, to_key

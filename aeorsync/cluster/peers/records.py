@@ -81,7 +81,7 @@ class PeerConnectionRecord(msgspec.Struct, frozen=True, kw_only=True):
     # The user's original filters, in a link that was narrowed for a cycle (`cluster.peers.scope`);
     # None in a stored link.
     said_filters: Filters | None = None
-    # Whether the mesh created the link (`cluster.links.mesh`) and no user has changed it.
+    # Whether the mesh created the link (`cluster.connections.mesh`) and no user has changed it.
     meshed: bool = False
 
     @property

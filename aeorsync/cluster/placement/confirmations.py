@@ -28,7 +28,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.placement.content_scan import SurplusFile, scan_placement
 from aeorsync.cluster.pull.fetch import split_into_batches
 from aeorsync.core.hashing import content_hash, parse_hash

@@ -25,8 +25,8 @@ import msgspec
 
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import active_aeorsync_connections
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST, StorageConfirmations
 from aeorsync.cluster.placement.content_scan import (
     SurplusFile,

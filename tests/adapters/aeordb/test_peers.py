@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.adapters.aeordb.state_store import AeordbStateStore
-from aeorsync.cluster.links.status import PeerPresence
+from aeorsync.cluster.connections.status import PeerPresence
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.links import loops
-from aeorsync.cluster.links.loops import RepairLoop
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections import loops
+from aeorsync.cluster.connections.loops import RepairLoop
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.cluster.push import PushPolicy, PushReport
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError

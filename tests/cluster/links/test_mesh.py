@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.links import mesh
+from aeorsync.cluster.connections import mesh
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     DisconnectedNodes,

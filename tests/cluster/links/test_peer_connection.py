@@ -9,9 +9,9 @@ from typing import Any
 import httpx
 import pytest
 
-from aeorsync.cluster.links import peer_connection as link_module
-from aeorsync.cluster.links import session
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections import peer_connection as link_module
+from aeorsync.cluster.connections import session
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.peers.records import Direction, PeerConnectionDefaults, PeerConnectionStore
 from aeorsync.cluster.pull.cycle import CycleReport, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError

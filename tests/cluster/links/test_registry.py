@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.cluster.links.registry import ABANDONED_AFTER_MS
+from aeorsync.cluster.connections.registry import ABANDONED_AFTER_MS
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import PeerConnectionStore, PeerState
 from aeorsync.errors import ConflictError

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.links import session
-from aeorsync.cluster.links.session import INITIAL_CLOCK_PROBES
+from aeorsync.cluster.connections import session
+from aeorsync.cluster.connections.session import INITIAL_CLOCK_PROBES
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.replication.peer_state import ConnectionState

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.links.registry import PresenceWatch
-from aeorsync.cluster.links.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
+from aeorsync.cluster.connections.registry import PresenceWatch
+from aeorsync.cluster.connections.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import Availability, DetectorSettings
 from aeorsync.core.replication.peer_state import ConnectionEvent

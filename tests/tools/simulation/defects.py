@@ -10,7 +10,7 @@ from typing import Any
 from unittest.mock import patch
 
 from aeorsync.cluster.acknowledgements.voters import PeerPosition
-from aeorsync.cluster.links.peer_connection import PeerConnection
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import FileHandover

@@ -20,8 +20,8 @@ from unittest.mock import patch
 
 import msgspec
 
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.placement import rebalancer as keeper_module
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import Departure

@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from aeorsync.cluster.links.loops import repair_or_relist
+from aeorsync.cluster.connections.loops import repair_or_relist
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.push import PushPolicy, run_push

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.links.peer_connection import PeerConnection
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply

@@ -38,8 +38,8 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.feed import has_relevant_changes
-from aeorsync.cluster.links.context import PeerConnectionContext
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.peers.sync_stats import CycleStoppedError

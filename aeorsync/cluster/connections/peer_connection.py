@@ -1,8 +1,8 @@
 """One link to a peer: its stored record, its state, and its pull loop.
 
-`cluster.links.session` connects the link and passes the connection to a session, which implements
-the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides when a pull
-cycle runs:
+`cluster.connections.session` connects the link and passes the connection to a session, which
+implements the peer's protocol. The session calls `PeerConnection.run_pull_loop`, which decides
+when a pull cycle runs:
 
 - The first change notification of a burst starts a cycle immediately.
 - A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
@@ -19,9 +19,9 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.loops import PushLoop, RepairLoop, ReportWaiters
-from aeorsync.cluster.links.status import PeerConnectionStatus, PeerPresence
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.loops import PushLoop, RepairLoop, ReportWaiters
+from aeorsync.cluster.connections.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
 from aeorsync.cluster.peers.sync_stats import CycleStoppedError, PeerChanged
 from aeorsync.cluster.pull.cycle import CycleReport
@@ -69,8 +69,8 @@ class PeerConnection:
         self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
         self.pusher = PushLoop(context)
         self.repairs = RepairLoop(self.status.record_failure, auto_sync=context.defaults.auto_sync)
-        # The adapter's state for a connected versionless peer (`cluster.links.versionless`); None
-        # for all other peers.
+        # The adapter's state for a connected versionless peer (`cluster.connections.versionless`);
+        # None for all other peers.
         self.versionless: object | None = None
         self.remote: PeerClient | None = None  # None while there is no connection
         self.failures = 0  # connections lost in a row since the last successful cycle

@@ -13,7 +13,7 @@ While a link is active, its `NodeSession` runs these tasks concurrently:
     relay        pulls changes that the peer got from other nodes, unless they arrive directly
     pull         pulls after each notification, and at every sync interval
     greet        notifies the peer that this node is online, so that it ends its backoff
-    push         sends the changes that the peer does not pull (`cluster.links.loops`)
+    push         sends the changes that the peer does not pull (`cluster.connections.loops`)
     repair       compares the trees when they differ unexpectedly (also in `loops`)
     rewrite      gives new timestamps to versions from the future, once (`rewrite_future_versions_once`)
     report       sends cycle results and acknowledgements to the peer (`CycleReporter`)
@@ -29,9 +29,9 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.status import HEARTBEAT_AFTER_RESPONSE_S
-from aeorsync.cluster.links.versionless import PeerSession, VersionlessPeers
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.status import HEARTBEAT_AFTER_RESPONSE_S
+from aeorsync.cluster.connections.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
 from aeorsync.cluster.pull.cycle import (
     CycleReport,

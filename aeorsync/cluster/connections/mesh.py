@@ -23,9 +23,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.registry import PeerConnectionRegistry
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import RemovalSide
 from aeorsync.core.auth.serials import Serial

@@ -27,10 +27,10 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cluster.links.context import PeerConnectionContext
-from aeorsync.cluster.links.peer_connection import PeerConnection
-from aeorsync.cluster.links.session import keep_connected
-from aeorsync.cluster.links.versionless import VersionlessPeers
+from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.session import keep_connected
+from aeorsync.cluster.connections.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
     RESTART_FIELDS,
