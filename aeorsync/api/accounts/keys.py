@@ -370,7 +370,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
     if not changes:
         raise BadRequestError("specify what to change: label, rules or expires_in_days")
     return await call.commit(
-        lambda by: call.node.accounts.change(key_id, apply_changes, by),
+        lambda by: call.node.accounts.update_key(key_id, apply_changes, by),
         lambda record: json_response(
             KeyUpdated(
                 updated=True,

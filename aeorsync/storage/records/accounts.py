@@ -159,7 +159,7 @@ class Accounts:
 
         return self._keys.commit(operation, by)
 
-    def change(
+    def update_key(
         self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = NODE_INTENT
     ) -> "Future[KeyRecord]":
         """Apply ``change`` to the current record of a key, and store the result.

@@ -24,7 +24,7 @@ def test_the_keys_are_read_again_when_one_changes_and_not_for_each_login(
     assert author() == "ada"
     call("POST", "/auth/token", json={"api_key": text, "include_refresh": True}, token="")
     assert (author(), len(reads)) == ("ada", 1)
-    node.accounts.change(
+    node.accounts.update_key(
         record.key_id, lambda key: msgspec.structs.replace(key, label="eve")
     ).result()
     assert (author(), len(reads)) == ("eve", 2)

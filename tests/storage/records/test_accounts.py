@@ -134,7 +134,7 @@ def test_new_key_is_bounded_by_the_rights_of_its_creator_at_commit(a: Peer) -> N
     _, maker = new_root_key(2 * 10**12)
     a.save(maker).result(30)
     # Meanwhile, between the request and the commit, the maker is limited.
-    a.change(maker.key_id, lambda old: replace(old, rules=READ)).result(30)
+    a.update_key(maker.key_id, lambda old: replace(old, rules=READ)).result(30)
     made = a.add(new_root_key(2 * 10**12)[1], maker.key_id).result(30)
     assert (made.bounds, a.by_id(made.key_id)) == ((READ,), made)
     a.revoke([maker.key_id]).result(30)
