@@ -96,7 +96,7 @@ async def update_user(call: Call) -> Json[UserReply]:
     users = call.node.accounts.users
     others = [user for user in await blocking.run(users.all) if user.user_id != user_id]
     return await call.commit(
-        lambda by: users.change(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
+        lambda by: users.update(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
         lambda changed: json_response(_user_reply(changed, others)),
     )
 

@@ -390,7 +390,7 @@ class Users:
 
         return self.records.commit(operation, by)
 
-    def change(
+    def update(
         self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = NODE_INTENT
     ) -> "Future[UserRecord]":
         """Apply ``change`` to the current record of a user, and store the result.

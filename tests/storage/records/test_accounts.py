@@ -44,7 +44,7 @@ class Peer(Accounts):
         return [one.is_usable(2) for one in records]
 
     def edit(self, user: UserRecord, **changes: object) -> None:
-        self.users.change(user.user_id, lambda old: replace(old, **changes)).result(30)
+        self.users.update(user.user_id, lambda old: replace(old, **changes)).result(30)
 
     def log_in(self, key_id: UUID | None = None) -> RefreshToken:
         return self.sessions.begin(key_id or self.find(self.new_key()).key_id, 10**15).result(30)
