@@ -137,7 +137,7 @@ async def show_session(call: Call) -> Json[Session | None]:
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:
-        await blocking.await_result(call.node.accounts.sessions.end(call.caller.session))
+        await blocking.await_result(call.node.accounts.sessions.revoke(call.caller.session))
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 

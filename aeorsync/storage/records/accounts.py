@@ -497,7 +497,7 @@ class LoginSessions:
 
         return self.records.commit(operation)
 
-    def end(self, token: RefreshToken) -> "Future[None]":
+    def revoke(self, token: RefreshToken) -> "Future[None]":
         """Permanently revoke the login session of a valid token on all nodes."""
 
         def operation(sessions: RecordEditor[LoginSession]) -> None:
