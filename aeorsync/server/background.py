@@ -318,7 +318,7 @@ def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
         with node.bus.listen(1) as commit_events:
             while True:
                 began = node.wall.monotonic()
-                while await blocking.run(node.files.exposed_keys.step):
+                while await blocking.run(node.files.exposed_keys.scan_next_batch):
                     # Use at most half of the time, so that clients have priority.
                     await asyncio.sleep(node.wall.monotonic() - began)
                     began = node.wall.monotonic()

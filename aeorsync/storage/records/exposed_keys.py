@@ -78,7 +78,7 @@ class ExposedKeyScanner:
         self._saved_seq: int | None = None
         self.found: tuple[ExposedKey, ...] = ()
 
-    def step(self) -> bool:
+    def scan_next_batch(self) -> bool:
         """Scan the next batch of paths; return False if none remain."""
         position = self._position or self._load_position()
         if not self._repository.has_feed_since(position.epoch, position.seq):
