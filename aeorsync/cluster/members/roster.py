@@ -108,7 +108,7 @@ class Roster:
 
     def departed_ids(self) -> frozenset[int]:
         """Return the members that were removed or left behind. Blocking; thread-safe."""
-        return self._gone.now()
+        return self._gone.current()
 
     async def current_ids(self) -> frozenset[int]:
         """Return the node ids of all members that were not removed."""

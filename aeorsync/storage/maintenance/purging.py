@@ -103,7 +103,7 @@ class PurgeWorker:
 
         Raises `UnavailableError` if the content cannot be removed yet; retry later.
         """
-        purges = self._open.now()
+        purges = self._open.current()
         if not purges:
             return True
         with self._repository.view() as view:

@@ -82,12 +82,12 @@ class Policies:
     @property
     def table(self) -> PolicyTable:
         """All policies, as of the last commit."""
-        return self._table.now()
+        return self._table.current()
 
     @property
     def cached_table(self) -> PolicyTable | None:
         """The cached policies, or None if any has changed since the last read. Never blocks."""
-        return self._table.now() if self._table.is_fresh else None
+        return self._table.current() if self._table.is_fresh else None
 
     def at(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""

@@ -92,7 +92,7 @@ class PublicLinks:
 
     def find(self, secret: str) -> KeyRecord | None:
         """Return the link with this secret, even if it is no longer valid, or None."""
-        return self._cache.now().get(digest(secret))
+        return self._cache.current().get(digest(secret))
 
     def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
         """Update the links after the moves in a draft, and return how many were moved.
@@ -101,7 +101,7 @@ class PublicLinks:
         temporary name. It works again when the file is moved back or saved
         (`storage.changes.file_identity`).
         """
-        if not moves or not self._cache.now():
+        if not moves or not self._cache.current():
             return 0
         left, arrived = {one.source: one for one in moves}, {one.target: one for one in moves}
         keys, followed = self._keys.edit(draft), 0
@@ -139,7 +139,7 @@ class PublicLinks:
         self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
     ) -> Iterator[tuple[KeyRecord, PublicLink]]:
         """Yield the links whose paths match ``is_wanted``, unless the draft has changed them."""
-        for known in self._cache.now().values():
+        for known in self._cache.current().values():
             link = known.public_link
             if link is not None and is_wanted(TreePath(link.path)):
                 record = keys.get(str(known.key_id))

@@ -43,11 +43,11 @@ class RecordCache(Generic[T]):
         repository.watch_records(self._on_change, folder, *also)
         if private_folders:
             repository.watch_private_folders(self._on_change)
-        self.now()
+        self.current()
 
     @property
     def is_fresh(self) -> bool:
-        """Whether `now` can return the cached value."""
+        """Whether `current` can return the cached value."""
         return self._known[0] == self._generation
 
     @property
@@ -56,10 +56,10 @@ class RecordCache(Generic[T]):
         return self._known[1] is not self._default
 
     def invalidate(self) -> None:
-        """Invalidate the cache, so that the next call of `now` reads the records again."""
+        """Invalidate the cache, so that the next call of `current` reads the records again."""
         self._known = (0, self._known[1])
 
-    def now(self) -> T:
+    def current(self) -> T:
         """Return the value derived from the records as of the last commit."""
         known_age, value = self._known
         # Read the age first, so that the next call picks up any concurrent change.

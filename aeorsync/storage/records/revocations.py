@@ -43,7 +43,7 @@ class Revocations:
 
     def all(self) -> Mapping[int, int]:
         """Return when each certificate was revoked, by serial; ms since the Unix epoch."""
-        return self._known.now()
+        return self._known.current()
 
     def add(self, serials: Iterable[int], by: Intent = NODE_INTENT) -> None:
         """Revoke certificates; durable on return. Already revoked certificates are skipped."""

@@ -81,7 +81,7 @@ class Roles:
 
     def all(self) -> Mapping[int, Role]:
         """Return the roles by node id, for the nodes that do not have the default role."""
-        return self._all.now()
+        return self._all.current()
 
     @property
     def is_fresh(self) -> bool:
