@@ -156,7 +156,7 @@ class Roster:
             await self.reject_if_removed(node)
         known = await self.members()
         if not known.keys() >= {*pair}:
-            await blocking.run(self._records.write, pair)
+            await blocking.run(self._records.add_missing, pair)
             self._cached_generation = (
                 0  # members of a cluster that this node had left may count again
             )

@@ -82,7 +82,7 @@ class Members:
         found = {one.node_id: one for one in read if one is not None and one.node_id not in left}
         return dict(sorted(found.items()))
 
-    def write(self, node_ids: Collection[int]) -> None:
+    def add_missing(self, node_ids: Collection[int]) -> None:
         """Add the nodes that have no record yet; durable on return."""
         self._prepare_exchange(node_ids)
         fresh = [(_path(node), self._store(_Record(node))) for node in node_ids]

@@ -40,7 +40,7 @@ def tell(call: Browser) -> None:
 @pytest.fixture
 def stream(call: Browser) -> Iterator[ExitStack]:
     """The event stream of node 2. Node 3 is also a member, but is unreachable."""
-    Members(call.repository).write((2, 3, 7))
+    Members(call.repository).add_missing((2, 3, 7))
     with ExitStack() as stack:
         stack.enter_context(call.here.node.member.guarantees.positions.track_listener(2))
         tell(call)
@@ -58,7 +58,7 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
         pytest.fail("the body is read in vain")
         yield b""
 
-    Members(call.repository).write((2, 3, 7))
+    Members(call.repository).add_missing((2, 3, 7))
     for method, url, said in (
         ("PUT", "/files/a", {"content": never()}),
         ("POST", "/files/mkdir", {"json": {"path": "/d"}}),
@@ -124,7 +124,7 @@ async def test_cancelled_read_waits_for_no_other_node() -> None:
 
 def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
     call.here.node.member.guarantees.settings = ConsistencySettings("quorum", 0.05)
-    Members(call.repository).write((2, 3, 7))
+    Members(call.repository).add_missing((2, 3, 7))
     assert call.status("POST", "/blobs/commit", json={"folders": [{"path": "/d"}]}) == 503
     call.json("PUT", "/sync/policies", json={"path": "/now", "consistency": "eventual"})
     put(call, "/now/a")

@@ -38,7 +38,7 @@ class Cluster:
     async def begin(self, size: int, *met: int) -> None:
         """Create ``size`` members, of which those in ``met`` are connected and in sync."""
         self.members = range(1, size + 1)
-        Members(self.repository).write(self.members)
+        Members(self.repository).add_missing(self.members)
         self.guarantees = guarantees_alone(self.repository, FakeClock())
         for node in met:
             self._stack.enter_context(self.guarantees.positions.track_listener(node))

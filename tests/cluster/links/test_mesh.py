@@ -34,7 +34,7 @@ ME = NodeMetadata("me", topology=Topology.JOINING)
 def _node_2_is_linked_to_node_3(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mesh, "RECONCILE_PAUSE_S", 0.01)
     monkeypatch.setattr(mesh, "BACK_OFF_S", 0.01)
-    Members(ours).write([1, 2, 3])
+    Members(ours).add_missing([1, 2, 3])
     say(ours, 2, linked=(3,))
 
 
@@ -47,7 +47,7 @@ def say(repository: Repository, node: int, **facts: object) -> None:
 
 async def looked(repository: Repository, network: Network) -> None:
     """Wait for a full discovery round, detected by two dials to an absent node."""
-    Members(repository).write([4])
+    Members(repository).add_missing([4])
     say(repository, 2, linked=(3, 4))
     say(repository, 4, addresses=("http://d:1",))
     before = network.dialed.count("http://d:1")
@@ -133,7 +133,7 @@ async def test_filter_that_splits_the_mesh_removes_only_automatic_connections(
 async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
     ours: Repository, network: Network
 ) -> None:
-    Members(ours).write([5, 6])
+    Members(ours).add_missing([5, 6])
     PeerConnectionStore(ours).save(
         PeerConnectionRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",))
     )
@@ -152,7 +152,7 @@ async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
 ) -> None:
     with closing(memory_repository(node=5)) as network.ours:
         ours = network.ours
-        Members(ours).write([2, 3, 5])
+        Members(ours).add_missing([2, 3, 5])
         PeerConnectionStore(ours).save(PeerConnectionRecord(id=3, address=C, node_id=3))
         say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
         say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())

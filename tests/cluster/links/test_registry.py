@@ -82,7 +82,7 @@ async def test_member_at_the_address_of_another_gets_its_own_connection(
     put(third.repository, "/all", b"1")
     async with network.member() as member:
         await add(member, B, sync_paths=["/b/**"])
-        Members(ours).write((1, 3))
+        Members(ours).add_missing((1, 3))
         network.peers = {B: third}
         await peer.hang_up()
         await until(lambda: files(ours))
@@ -144,7 +144,7 @@ async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(
     async with network.member(wall=clock) as member:
         await add(member, B, label="plain")
         await add(member, C, direction="pull")
-        Members(ours).write((1, 3))
+        Members(ours).add_missing((1, 3))
         network.peers = {B: third, C: third}
         await fourth.hang_up()
         await peer.hang_up()

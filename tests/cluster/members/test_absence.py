@@ -36,7 +36,7 @@ class Returning:
         self.clock = SetClock()
         self.repository = memory_repository(7, self.clock)
         self.answers: list[MissedDeletions] = []
-        Members(self.repository).write([7, 8, 9])
+        Members(self.repository).add_missing([7, 8, 9])
         PeerConnectionStore(self.repository).save(PeerConnectionRecord(id=8, address="http://8"))
         put(self.repository, "/x", b"x")
 

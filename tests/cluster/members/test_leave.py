@@ -55,14 +55,14 @@ def test_node_that_left_gets_a_new_id_and_keeps_its_write_rights(folder: DataFol
         put(repository, "/photos/a", b"one")
         repository.policies.change(parse("/photos"), {"writers": (7,)}).result()
         repository.policies.change(parse("/films"), {"writers": (8,)}).result()
-        Members(repository).write((7, 8))
+        Members(repository).add_missing((7, 8))
         Members(repository).remove(7)
         make_standalone(folder, repository)
     with closing(open_repository(folder, 9)) as repository:
         own, members = repository.head.node, Members(repository)
         assert own not in {7, 8, 9}
         assert (files(repository), members.all()) == ({"/photos/a": b"one"}, {})
-        members.write((own, 10))
+        members.add_missing((own, 10))
         assert (members.all().keys(), members.removed_or_former_ids()) == ({own, 10}, {7, 8})
         assert repository.policies.at(parse("/photos/a")).writers == tuple(sorted((7, own)))
         assert repository.policies.at(parse("/films/a")).writers == (8,)
@@ -73,7 +73,7 @@ def repository() -> Iterator[Repository]:
     """Yield the repository of node 7, in a cluster with one other member."""
     nodes = [memory_repository(node) for node in (7, 8)]
     for one in nodes:
-        Members(one).write((7, 8))
+        Members(one).add_missing((7, 8))
         NodeMetadataStore(one, NodeMetadata("x", topology=Topology.MESH)).tell()
     exchange(*nodes)
     yield nodes[0]

@@ -108,7 +108,7 @@ async def test_removal_is_permanent_and_other_rejections_last_until_the_peer_acc
 
 
 async def test_replicated_membership_record_is_enough_to_detect_removal(ours: Repository) -> None:
-    Members(ours).write((1, 8))
+    Members(ours).add_missing((1, 8))
     Members(ours).remove(1)
     assert "removed" in (await after(ours)).reason
 

@@ -88,7 +88,7 @@ def test_a_node_that_was_away_removes_the_version_that_was_current_there(here, c
 
 
 def test_current_versions_get_a_history_while_the_purge_is_unfinished(here, clock) -> None:
-    Members(here).write([1, 2])
+    Members(here).add_missing([1, 2])
     edit(here)
     purge_old_versions(here)
     snapshot(here, "tuesday")

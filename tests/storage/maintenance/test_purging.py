@@ -255,7 +255,7 @@ def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
 def test_concurrent_edit_survives_a_purge_but_its_predecessor_does_not(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
-    Members(here).write([1, 2])
+    Members(here).add_missing([1, 2])
     exchange(here, there)
     purge(here)
     carry_out(here, clock)
@@ -273,7 +273,7 @@ def test_concurrent_edit_survives_a_purge_but_its_predecessor_does_not(
 def test_after_a_concurrent_deletion_only_an_unseen_edit_is_restorable(
     here: Repository, there: Repository, clock: FakeClock, *, is_edited: bool
 ) -> None:
-    Members(here).write([1, 2])
+    Members(here).add_missing([1, 2])
     exchange(here, there)
     purge(here)
     assert carry_out(here, clock)
@@ -375,7 +375,7 @@ def test_tree_nodes_that_a_rewritten_snapshot_shares_are_retained(
 def test_later_snapshots_of_others_cause_no_further_collection(
     here: Repository, there: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Members(here).write([1, 2, 3])  # the third is away, so the purge stays open
+    Members(here).add_missing([1, 2, 3])  # the third is away, so the purge stays open
     exchange(here, there)
     purge(here)
     purging = PurgeWorker(here, GarbageCollector(here, clock), clock, lambda: None)

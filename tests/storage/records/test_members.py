@@ -15,7 +15,7 @@ def standing(node: Repository) -> dict[int, bool]:
 
 def test_members_are_known_though_their_records_are_damaged(node: Repository) -> None:
     members = Members(node)
-    members.write([5, 6])
+    members.add_missing([5, 6])
     members.remove(6)
     lose(node.store, held(node))
     assert standing(node) == {5: False, 6: True}
@@ -40,7 +40,7 @@ def test_member_record_in_another_format_is_read(
 @pytest.mark.parametrize("odd", ["x.json", "5", "05.json", "-5.json", "\u0665.json", "9" * 40])
 def test_file_with_an_invalid_record_name_is_ignored(node: Repository, odd: str) -> None:
     put_record(node, join(MEMBERS, odd), b"{}")
-    Members(node).write([6])
+    Members(node).add_missing([6])
     assert standing(node) == {6: False}
 
 
@@ -57,7 +57,7 @@ def test_former_members_stay_marked_as_left_until_one_is_met_again(
     node: Repository,
 ) -> None:
     members, own = Members(node), node.head.node
-    members.write([own, 5, 6, 99])
+    members.add_missing([own, 5, 6, 99])
     members.remove(99)
     members.leave()
     members.prepare_join(through=88)  # which forgets the local record

@@ -91,7 +91,7 @@ def test_a_node_with_a_damaged_tree_can_start_and_knows_itself(node: Repository)
 
 def test_duplicate_names_get_a_suffix_until_the_first_node_is_removed(node: Repository) -> None:
     members, book = Members(node), NodeMetadataStore(node)
-    members.write([912345, 312345, 5])
+    members.add_missing([912345, 312345, 5])
     for number in (912345, 312345, 5):
         write(node, f"{number}.json", b'{"name": "nas"}')
     assert book.names() == {912345: "nas", 312345: "nas-2345", 5: "nas-5"}

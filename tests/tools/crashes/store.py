@@ -369,7 +369,7 @@ def _people(store: Store) -> None:
     store.do(lambda repository: Accounts(repository).users.add(user).result(30))
     store.do(begin)
     store.do(rotate)
-    store.do(lambda repository: Members(repository).write([NODE, 8, 9]))
+    store.do(lambda repository: Members(repository).add_missing([NODE, 8, 9]))
     store.do(lambda repository: Members(repository).remove(9))
     store.do(lambda repository: TaskStore(repository, now).add("gc", {}, now))
     store.do(lambda repository: ScheduleStore(repository).add(nightly))

@@ -181,7 +181,7 @@ class Cluster:
             node.members.remove(other.id)
 
     async def join(self, node: Sim, new: Sim) -> None:
-        node.members.write((node.id, new.id))
+        node.members.add_missing((node.id, new.id))
         await self.cycle(new, node)
 
     def tend(self, node: Sim) -> None:
@@ -197,7 +197,7 @@ class Cluster:
             return False
         for side in (asker, server):
             if not side.members.all().keys() >= pair:
-                side.members.write(sorted(pair))
+                side.members.add_missing(sorted(pair))
         return True
 
     async def cycle(self, asker: Sim, server: Sim) -> None:

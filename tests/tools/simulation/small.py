@@ -156,7 +156,7 @@ class Small:
             return False
         for side in (asker, server):
             if not side.roster().keys() >= pair:
-                side.members.write(sorted(pair))
+                side.members.add_missing(sorted(pair))
         return True
 
     async def cycle(self, asker: Node, server: Node, fault: tuple[str, int] | None = None) -> None:

@@ -70,7 +70,7 @@ async def _join(run: Small, at: int) -> None:
     """A new node comes."""
     if len(run.nodes) < MAX_NODES:
         node, new = run.node(at), run.add()
-        node.members.write((node.id, new.id))
+        node.members.add_missing((node.id, new.id))
         await run.cycle(new, node)
 
 
