@@ -85,7 +85,7 @@ class Members:
     def add_missing(self, node_ids: Collection[int]) -> None:
         """Add the nodes that have no record yet; durable on return."""
         self._prepare_exchange(node_ids)
-        fresh = [(_path(node), self._store(_Record(node))) for node in node_ids]
+        fresh = [(_path(node), self._store_record(_Record(node))) for node in node_ids]
 
         def operation(draft: Draft) -> None:
             for path, state in fresh:
@@ -110,7 +110,7 @@ class Members:
 
     def _set_left_marks(self, node_ids: Collection[int], *, left: bool) -> None:
         """Set or clear the ``left`` mark of member records. Removals are not changed."""
-        states = {node: self._store(_Record(node, left=left)) for node in node_ids}
+        states = {node: self._store_record(_Record(node, left=left)) for node in node_ids}
 
         def operation(draft: Draft) -> None:
             for node, state in states.items():
@@ -163,7 +163,7 @@ class Members:
 
     def remove(self, node_id: int, by: Intent = NODE_INTENT) -> None:
         """Remove a node permanently; durable on return."""
-        state = self._store(_Record(node_id, removed=True))
+        state = self._store_record(_Record(node_id, removed=True))
         self._repository.commit(lambda draft: put_file(draft, _path(node_id), state), by).result()
 
     def acks(self, view: View) -> dict[int, Ack]:
@@ -177,7 +177,7 @@ class Members:
         path, state = join(ACKS, str(ack.node_id)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, state)).result()
 
-    def _store(self, record: _Record) -> FileState:
+    def _store_record(self, record: _Record) -> FileState:
         content = self._repository.store_bytes(msgspec.json.encode(record))
         return FileState(content, "application/json")
 
