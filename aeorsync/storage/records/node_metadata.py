@@ -93,7 +93,7 @@ class _StoredMetadata(NamedTuple):
 class _CachedMetadata(NamedTuple):
     """The cached results of `NodeMetadataStore`, with the inputs they were computed from."""
 
-    told: _StoredMetadata
+    stored: _StoredMetadata
     own: NodeMetadata | None
     facts: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
@@ -177,7 +177,7 @@ class NodeMetadataStore:
     def _current(self) -> _CachedMetadata:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.current(), self.own, self._known
-        if known is None or known.told is not stored or known.own is not own:
+        if known is None or known.stored is not stored or known.own is not own:
             metadata = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
             names = _display_names(metadata, stored.members | {self._node_id})
             self._known = known = _CachedMetadata(stored, own, metadata, names)
