@@ -95,7 +95,7 @@ class _CachedMetadata(NamedTuple):
 
     stored: _StoredMetadata
     own: NodeMetadata | None
-    facts: Mapping[int, NodeMetadata]
+    metadata: Mapping[int, NodeMetadata]
     names: Mapping[int, str]
 
 
@@ -153,7 +153,7 @@ class NodeMetadataStore:
 
     def all(self) -> Mapping[int, NodeMetadata]:
         """Return the metadata by node id."""
-        return self._current().facts
+        return self._current().metadata
 
     def names(self) -> Mapping[int, str]:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
