@@ -86,7 +86,7 @@ def parse_facts(data: bytes) -> NodeMetadata:
 class _StoredMetadata(NamedTuple):
     """The stored metadata by node id, and the members that were not removed."""
 
-    facts: Mapping[int, NodeMetadata]
+    metadata: Mapping[int, NodeMetadata]
     members: frozenset[int]
 
 
@@ -117,7 +117,7 @@ class NodeMetadataStore:
         self._reached: set[str] = set()
         self.own = own  # this node's metadata; None if it publishes none
         self.is_published = own is None  # whether `own` has been published
-        if own is not None and (before := self._stored.current().facts.get(self._node_id)):
+        if own is not None and (before := self._stored.current().metadata.get(self._node_id)):
             # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
             self.own = msgspec.structs.replace(
@@ -178,7 +178,7 @@ class NodeMetadataStore:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.current(), self.own, self._known
         if known is None or known.stored is not stored or known.own is not own:
-            metadata = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
+            metadata = dict(stored.metadata) if own is None else {**stored.metadata, self._node_id: own}
             names = _display_names(metadata, stored.members | {self._node_id})
             self._known = known = _CachedMetadata(stored, own, metadata, names)
         return known
