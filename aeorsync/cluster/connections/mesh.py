@@ -183,7 +183,7 @@ class Mesh:
             linked=tuple(sorted(linked)), limited=tuple(sorted(limited)), topology=topology
         )
         if not self._roster.facts.is_published:
-            await blocking.run(self._roster.facts.tell)
+            await blocking.run(self._roster.facts.publish)
 
     def _is_in_first_sync(self) -> bool:
         """Whether this node's first complete sync is still pending and may finish soon."""

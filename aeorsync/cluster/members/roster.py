@@ -161,7 +161,7 @@ class Roster:
                 0  # members of a cluster that this node had left may count again
             )
         if not self.facts.is_published:
-            await blocking.run(self.facts.tell)
+            await blocking.run(self.facts.publish)
 
     async def restore_former_members(self, linked: Collection[int]) -> None:
         """Restore the members of a former cluster if this node is linked to one of them."""

@@ -129,7 +129,7 @@ class NodeMetadataStore:
             )
 
     def update_own(self, **changes: object) -> None:
-        """Update this node's metadata, if it has any. `tell` publishes the change."""
+        """Update this node's metadata, if it has any. `publish` publishes the change."""
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
         self.own = msgspec.structs.replace(self.own, **changes)
@@ -159,7 +159,7 @@ class NodeMetadataStore:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
         return self._current().names
 
-    def tell(self) -> None:
+    def publish(self) -> None:
         """Write this node's record unless it is up to date; durable on return.
 
         If the disk is full, nothing is written and the next call retries.

@@ -172,7 +172,7 @@ async def test_retried_write_waits_for_the_nodes_that_store_its_content(
 ) -> None:
     for node in (2, 3):
         other = memory_repository(node)
-        NodeMetadataStore(other, NodeMetadata(f"{node}", topology=Topology.MESH)).tell()
+        NodeMetadataStore(other, NodeMetadata(f"{node}", topology=Topology.MESH)).publish()
         pull(ours, other)
     await cluster.begin(3, 2, 3)
     ours.policies.change(parse("/d"), {"copies": 1}).result(30)

@@ -74,7 +74,7 @@ def repository() -> Iterator[Repository]:
     nodes = [memory_repository(node) for node in (7, 8)]
     for one in nodes:
         Members(one).add_missing((7, 8))
-        NodeMetadataStore(one, NodeMetadata("x", topology=Topology.MESH)).tell()
+        NodeMetadataStore(one, NodeMetadata("x", topology=Topology.MESH)).publish()
     exchange(*nodes)
     yield nodes[0]
     for one in nodes:

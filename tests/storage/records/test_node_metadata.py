@@ -30,18 +30,18 @@ def test_node_facts_are_written_only_when_they_change(node: Repository) -> None:
     book = NodeMetadataStore(node, NAS)
     assert book.all() == {7: NAS}
     assert not book.is_published
-    book.tell()
+    book.publish()
     assert book.is_published
     assert NodeMetadataStore(node).all() == {7: NAS}
     seq = node.head.seq
-    NodeMetadataStore(node, NAS).tell()
+    NodeMetadataStore(node, NAS).publish()
     assert node.head.seq == seq
-    NodeMetadataStore(node, NodeMetadata("attic")).tell()
+    NodeMetadataStore(node, NodeMetadata("attic")).publish()
     assert NodeMetadataStore(node).names() == {7: "attic"}
 
 
 def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Repository) -> None:
-    NodeMetadataStore(node, NAS).tell()
+    NodeMetadataStore(node, NAS).publish()
     book = NodeMetadataStore(node, NodeMetadata("nas", ("http://nas:2",)))
     assert book.own is not None
     assert book.own.addresses == ("http://nas:2", "http://nas:1")

@@ -110,7 +110,7 @@ class PlacedNode(Node):
     def begin(self) -> None:
         """Say where it stands, as a new node does."""
         facts = NodeMetadata(f"{self.id}", zone=ZONES[self.id % 2], topology=Topology.MESH)
-        NodeMetadataStore(self.repository, facts).tell()
+        NodeMetadataStore(self.repository, facts).publish()
 
     def links(self) -> dict[int, PeerConnection]:
         """The links to the other nodes, as they are now."""
