@@ -167,7 +167,7 @@ class Rebalancer:
 
     def _read_placement_state(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""
-        return self._placement.begin(), self._placement.has_missing_content
+        return self._placement.begin_scan(), self._placement.has_missing_content
 
     def _update_failed_nodes(self) -> bool:
         """Update the set of nodes that are offline for too long; return whether it changed."""

@@ -138,14 +138,14 @@ class Placement:
             _MISSING_CONTENT.remove(self._repository)
             self._missing_token, self.has_lost_packs = None, False
 
-    def begin(self) -> tuple[str, str]:
+    def begin_scan(self) -> tuple[str, str]:
         """Return `digest` and `complete_digest` at the start of a scan for missing content."""
         if self.is_limited:
             self._mark_partial(self._current_cache())
         return self.digest, self.complete_digest
 
     def record_complete(self, digest: str, before: str) -> None:
-        """Record that this node has all content assigned to it at the time of `begin`."""
+        """Record that this node has all content assigned to it at the time of `begin_scan`."""
         if before == self.complete_digest != digest:
             self._set_complete_digest(digest)
 
