@@ -187,7 +187,7 @@ class StorageConfirmations:
         """Return the nodes that must confirm each file, omitting files with too few nodes."""
         found: dict[SurplusFile, tuple[int, ...]] = {}
         for one in surplus:
-            share = self._placement.share(one.key)
+            share = self._placement.group_of(one.key)
             nodes = self._placement.holders(from_key(one.key))
             if share is not None and nodes is not None and len(nodes) >= (share.copies or 1):
                 found[one] = nodes

@@ -450,7 +450,7 @@ class FileHandover:
 
     def _unconfirmed_reason(self, one: SurplusFile) -> str | None:
         """Return why a file is not confirmed; None if that is only a matter of time. Blocking."""
-        path, share = from_key(one.key), self._placement.share(one.key)
+        path, share = from_key(one.key), self._placement.group_of(one.key)
         holders = self._placement.holders(path) or ()
         if share is not None and len(holders) < (share.copies or 1):
             return f"too few nodes are left that could store {path}"

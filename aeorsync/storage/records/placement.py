@@ -78,7 +78,7 @@ class Placement:
 
     def is_placed_here(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
-        group = self.share(key)
+        group = self.group_of(key)
         if group is None:
             return True
         known = self._current_cache()
@@ -106,7 +106,7 @@ class Placement:
 
     def is_limited_at(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
-        return self.share(key) is not None
+        return self.group_of(key) is not None
 
     @property
     def has_missing_content(self) -> bool:
@@ -156,7 +156,7 @@ class Placement:
             _COMPLETE_DIGEST.remove(self._repository)
         self.complete_digest = text
 
-    def share(self, key: bytes) -> PlacementGroup | None:
+    def group_of(self, key: bytes) -> PlacementGroup | None:
         """Return the share of the file at a tree key, or None if all nodes store the file.
 
         The version history of a path belongs to the same share as the path.
@@ -176,7 +176,7 @@ class Placement:
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """See `ContentPlacement`."""
-        group = self.share(to_key(path))
+        group = self.group_of(to_key(path))
         if group is None:
             return None
         return (
