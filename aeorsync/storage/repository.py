@@ -98,7 +98,7 @@ class Repository(PlainRepository):
         If the policy is lost, return the maximum that a policy can specify.
         """
         from_policy = self.policies.at(path).keep_versions
-        if self.policies.is_lost(path):
+        if self.policies.is_policy_unknown(path):
             return MAX_KEEP_S
         return self._keep_versions_s if from_policy is None else from_policy
 

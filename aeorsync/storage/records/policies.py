@@ -93,7 +93,7 @@ class Policies:
         """Return the effective policy of a path."""
         return self.table.effective_policy(path)
 
-    def is_lost(self, path: TreePath) -> bool:
+    def is_policy_unknown(self, path: TreePath) -> bool:
         """Whether a path's policy is unknown because its record has never been readable."""
         if not (self.unreadable and self._table.has_read):
             return not self._table.has_read
