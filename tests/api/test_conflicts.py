@@ -477,7 +477,7 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
 
 # The "newest" policy: the newest version wins, and the others can be restored
 def say(call: Browser, what: str) -> None:
-    call.repository.policies.change(TreePath("/auto"), {"conflicts": what}).result()
+    call.repository.policies.update(TreePath("/auto"), {"conflicts": what}).result()
 
 
 def losers(call: Browser) -> list[int]:

@@ -88,14 +88,14 @@ def test_rules_that_name_the_store_keep_their_meaning(call: Browser) -> None:
 def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) -> None:
     policies, said = call.repository.policies, {"consistency": "strong", "keep_versions": 99}
     for folder in (ROOT, "/notes"):
-        policies.change(parse(folder), {**said, "conflicts": "newest"}).result(30)
+        policies.update(parse(folder), {**said, "conflicts": "newest"}).result(30)
     put(call, "/notes.private/a", b"an ordinary file")
     make(call)
     applied = policies.at(parse(SEALED))
     assert (applied.consistency, applied.keep_versions) == ("strong", 99)
     assert applied.conflicts == "keep"  # clients would report a dropped side as forged
     assert policies.at(parse("/notes.private/a")).consistency is None
-    policies.change(parse(STORE), {"keep_versions": 5}).result(30)
+    policies.update(parse(STORE), {"keep_versions": 5}).result(30)
     applied = policies.at(parse(SEALED))
     assert (applied.consistency, applied.keep_versions) == ("strong", 5)
 

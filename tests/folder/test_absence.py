@@ -139,7 +139,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
     a: Person, b: Person, host: Host, server: str
 ) -> None:
     if server == "keeps no versions":
-        host.repository.policies.change(parse("/"), {"keep_versions": 0}).result(10)
+        host.repository.policies.update(parse("/"), {"keep_versions": 0}).result(10)
     versions(a, "1", "2")
     if server == "has only its name":
         GarbageCollector(host.repository, host.wall).run(deleted=True, erase_all=True)

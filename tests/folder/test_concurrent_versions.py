@@ -20,7 +20,7 @@ def person(hosted: Make) -> Make:
 
 @pytest.fixture
 def newest(host: Host) -> None:
-    host.repository.policies.change("/", {"conflicts": "newest"}).result()
+    host.repository.policies.update("/", {"conflicts": "newest"}).result()
 
 
 @pytest.mark.usefixtures("newest")

@@ -157,7 +157,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         text = "specify a setting: consistency, conflicts, writers, copies, zones or keep_versions"
         raise BadRequestError(text)
     policies = call.node.repository.policies
-    policy = await blocking.await_result(policies.change(folder, settings, call.intent))
+    policy = await blocking.await_result(policies.update(folder, settings, call.intent))
     return json_response(_state(policy, nodes, await blocking.run(lambda: policies.table)))
 
 

@@ -109,7 +109,7 @@ class Policies:
         if self.unreadable:
             self._table.invalidate()
 
-    def change(
+    def update(
         self, folder: TreePath, values: dict[str, object], by: Intent = NODE_INTENT
     ) -> "Future[Policy]":
         """Update a folder's policy. Fields that are not in ``values`` are unchanged.

@@ -89,6 +89,6 @@ def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Bro
 
 
 def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: Browser) -> None:
-    call.repository.policies.change("/old", {"writers": (GONE,)}).result()
+    call.repository.policies.update("/old", {"writers": (GONE,)}).result()
     assert say(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]

@@ -175,7 +175,7 @@ async def test_retried_write_waits_for_the_nodes_that_store_its_content(
         NodeMetadataStore(other, NodeMetadata(f"{node}", topology=Topology.MESH)).publish()
         pull(ours, other)
     await cluster.begin(3, 2, 3)
-    ours.policies.change(parse("/d"), {"copies": 1}).result(30)
+    ours.policies.update(parse("/d"), {"copies": 1}).result(30)
     paths = (parse(f"/d/{number}") for number in range(100))
     path = next(one for one in paths if ours.placement.holders(one) == (3,))
     await cluster.tell(2, await cluster.write("quorum", path))
@@ -210,7 +210,7 @@ async def test_a_node_does_not_vote_on_paths_that_its_filters_leave_out(cluster:
 async def test_quorum_write_fails_on_a_path_this_node_may_not_write(
     ours: Repository, cluster: Cluster
 ) -> None:
-    ours.policies.change(parse("/theirs"), {"writers": (2,)}).result(30)
+    ours.policies.update(parse("/theirs"), {"writers": (2,)}).result(30)
     await cluster.begin(3, 2, 3)
     with pytest.raises(QuorumError, match="no other node can be reached;"):
         await cluster.write("quorum", "/theirs/a")

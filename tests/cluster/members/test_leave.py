@@ -53,8 +53,8 @@ def test_interrupted_leave_has_already_replaced_the_signing_key(folder: DataFold
 def test_node_that_left_gets_a_new_id_and_keeps_its_write_rights(folder: DataFolder) -> None:
     with closing(open_repository(folder, 7)) as repository:
         put(repository, "/photos/a", b"one")
-        repository.policies.change(parse("/photos"), {"writers": (7,)}).result()
-        repository.policies.change(parse("/films"), {"writers": (8,)}).result()
+        repository.policies.update(parse("/photos"), {"writers": (7,)}).result()
+        repository.policies.update(parse("/films"), {"writers": (8,)}).result()
         Members(repository).add_missing((7, 8))
         Members(repository).remove(7)
         make_standalone(folder, repository)
@@ -83,9 +83,9 @@ def repository() -> Iterator[Repository]:
 
 def test_removing_the_last_writer_reports_the_folder_as_unwritable(repository: Repository) -> None:
     policies = repository.policies
-    policies.change(parse("/open"), {"writers": ()}).result()
-    policies.change(parse("/shared"), {"writers": (7, 8)}).result()
-    policies.change(parse("/photos"), {"writers": (8,)}).result()
+    policies.update(parse("/open"), {"writers": ()}).result()
+    policies.update(parse("/shared"), {"writers": (7, 8)}).result()
+    policies.update(parse("/photos"), {"writers": (8,)}).result()
     assert find_orphans(repository, 7) == Orphans()
     assert find_orphans(repository, 8).unwritten == ("/photos/**",)
     Members(repository).remove(8)
@@ -93,7 +93,7 @@ def test_removing_the_last_writer_reports_the_folder_as_unwritable(repository: R
 
 
 def test_files_with_one_copy_are_named_with_the_node_that_has_it(repository: Repository) -> None:
-    repository.policies.change(parse("/films"), {"copies": 1}).result()
+    repository.policies.update(parse("/films"), {"copies": 1}).result()
     put_many(repository, [f"/films/{number}" for number in range(40)], b"film")
     put(repository, "/everywhere", b"x")
     found = [find_orphans(repository, node) for node in (7, 8)]

@@ -43,7 +43,7 @@ class Story:
     async def say(self, copies: int | str, zones: tuple[str, ...] = ()) -> None:
         """Set and replicate the folder's placement policy, without moving any data."""
         said = {"copies": copies, "zones": zones}
-        self.run.placed(0).repository.policies.change(FOLDER, said).result(0)
+        self.run.placed(0).repository.policies.update(FOLDER, said).result(0)
         await self.run.gather()
 
     async def drops(self) -> bool:

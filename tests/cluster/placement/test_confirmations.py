@@ -162,7 +162,7 @@ def test_swapping_placement_during_garbage_collection_loses_nothing(
     async def story(run: Placed, left: int) -> None:
         one, other = run.placed(0), run.placed(1)
         run.steps = {**STEPS, **PLACED}
-        one.repository.policies.change(FOLDER, {"copies": 1, "zones": (ZONES[0],)}).result(0)
+        one.repository.policies.update(FOLDER, {"copies": 1, "zones": (ZONES[0],)}).result(0)
         for path in files:
             put(one.repository, path, path.encode())
         await run.quiet()

@@ -73,7 +73,7 @@ async def test_file_received_with_the_policy_that_places_it_here_is_fetched_or_o
     it: Story,
 ) -> None:
     taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
-    it.writer.repository.policies.change(FOLDER, {"copies": 4}).result(0)
+    it.writer.repository.policies.update(FOLDER, {"copies": 4}).result(0)
     content = put(it.writer.repository, it.path, b"a new film").content
     await it.run.cycle(taker, it.writer)
     assert taker.holds(content) or taker.placement.has_missing_content
@@ -118,7 +118,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     ours: Repository, monkeypatch: pytest.MonkeyPatch, when: str
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_record, ours._writer
-    ours.policies.change(FOLDER, {"copies": 1}).result(30)
+    ours.policies.update(FOLDER, {"copies": 1}).result(30)
     keeper = Rebalancer(
         StorageConfirmations(ours, dict, FakeClock()), ContentFetcher(ours, list), 600
     )
@@ -264,7 +264,7 @@ async def test_leaving_waits_for_files_of_a_folder_whose_copy_limit_was_removed(
         snapshots.commit(there, lambda d: snapshots.make_snapshot(there, d, "a", {})).result(0)
         await it.run.quiet()
         there.commit(lambda draft: delete(draft, it.path)).result(0)
-    there.policies.change(parse("/other"), {"copies": 1}).result(0)
+    there.policies.update(parse("/other"), {"copies": 1}).result(0)
     there.policies.remove(FOLDER).result(0)
     await leaver.leaving.begin()
     await it.run.gather()

@@ -183,7 +183,7 @@ def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, cl
     clock.now += GRACE_MS + DAY_MS
     GarbageCollector(node, clock).run()
     assert (remove_surplus_versions(node), past(node)) == (0, {b"old": "replaced"})
-    node.policies.change("/", {"keep_versions": 24 * 3600}).result()
+    node.policies.update("/", {"keep_versions": 24 * 3600}).result()
     assert (remove_surplus_versions(node), past(node)) == (1, {})
     GarbageCollector(node, clock).run()
     assert node.missing_chunks([chunk_id(b"old")])
@@ -191,7 +191,7 @@ def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, cl
 
 def test_versions_stay_while_the_policy_that_keeps_them_is_lost(clock, tmp_path) -> None:
     with closing(open_repository(tmp_path, wall=clock)) as node:
-        node.policies.change("/books", {"keep_versions": 365 * 24 * 3600}).result()
+        node.policies.update("/books", {"keep_versions": 365 * 24 * 3600}).result()
         for path in ("/books/f", "/f"):
             save(node, clock, b"old", b"new", path=path)
         lost = lose_record(node, POLICIES)

@@ -68,7 +68,7 @@ def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(
     node: Repository, clock: FakeClock
 ) -> None:
     old = winner(node, "/away/text").content
-    node.policies.change(parse("/"), {"keep_versions": 0}).result(10)
+    node.policies.update(parse("/"), {"keep_versions": 0}).result(10)
     put(node, "/away/text", b"new")
     clock.now += 23 * HOUR_MS
     GarbageCollector(node, clock).run(deleted=True)

@@ -448,7 +448,7 @@ def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
 def test_writers_and_readers_meet_no_failure_while_collections_run(
     node: Repository, clock: FakeClock
 ) -> None:
-    node.policies.change("/", {"keep_versions": 0}).result(30)  # else nothing is garbage
+    node.policies.update("/", {"keep_versions": 0}).result(30)  # else nothing is garbage
     bodies = [noise(3000, seed) for seed in range(12)]
     stop, found = threading.Event(), set[bytes]()
 

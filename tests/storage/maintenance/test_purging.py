@@ -425,7 +425,7 @@ def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None
 def test_with_limited_copies_content_is_removed_after_a_grace_period(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
-    here.policies.change(parse("/docs"), {"copies": 1}).result(30)
+    here.policies.update(parse("/docs"), {"copies": 1}).result(30)
     exchange(here, there)
     purge(here)
     clock.now += 2 * GRACE_MS  # the other node was away
@@ -478,7 +478,7 @@ def test_restored_node_starts_the_grace_period_when_it_receives_the_purge(
     there: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     with running(tmp_path / "a", clock) as node:
-        node.policies.change("/docs", {"copies": 1}).result(30)
+        node.policies.update("/docs", {"copies": 1}).result(30)
         put(node, PATH, SECRET)
     backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
     with running(tmp_path / "a", clock) as node:

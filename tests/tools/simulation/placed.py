@@ -522,7 +522,7 @@ async def _say(run: Placed, at: int, copies: int | str | None, zones: list[str] 
     """Somebody says how many nodes keep the files of the folder, and where."""
     said = {"copies": copies, "zones": None if zones is None else tuple(zones)}
     run.settled.clear()
-    run.placed(at).repository.policies.change(FOLDER, said).result(timeout=0)
+    run.placed(at).repository.policies.update(FOLDER, said).result(timeout=0)
 
 
 @step("say no more", PLACED)

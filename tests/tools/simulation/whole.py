@@ -296,7 +296,7 @@ class Whole(Small):
         self.said_of.add(folder)
         path = parse(folder)
         await self.as_member(
-            node, lambda _: blocking.await_result(node.repository.policies.change(path, said))
+            node, lambda _: blocking.await_result(node.repository.policies.update(path, said))
         )
 
     async def set_role(self, node: Node, of: Node, *, is_replica: bool | None) -> None:

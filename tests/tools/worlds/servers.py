@@ -166,7 +166,7 @@ class Servers:
         """Say that a node may not change a folder: what it takes goes nowhere."""
         writers = [host.number for host in self.hosts if host is not self.hosts[number]]
         for host in self.hosts:
-            host.repository.policies.change(parse(path), {"writers": writers}).result(_PATIENCE_S)
+            host.repository.policies.update(parse(path), {"writers": writers}).result(_PATIENCE_S)
         self.closed.add(number)
 
     def close(self) -> None:
