@@ -191,7 +191,7 @@ class _AddFile:
         put_file(draft, path, file)
         node, size = link_visit.call.node, file.content.size
         use = LinkUsage(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
-        node.accounts.public_links.count(draft, link_visit.key, node.member.node_id, use)
+        node.accounts.public_links.add_usage(draft, link_visit.key, node.member.node_id, use)
         return size
 
 

@@ -150,7 +150,7 @@ class PublicLinks:
         """Return a link's total usage, as reported by all nodes so far."""
         return sum((use for _, use in self._uses.all(f"{key_id}-")), LinkUsage())
 
-    def count(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUsage) -> None:
+    def add_usage(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUsage) -> None:
         """Count a use of a link on this node, in the commit of a draft.
 
         Raises `EndedError` if the link has reached its download limit, and `TooLargeError` if it
@@ -163,8 +163,8 @@ class PublicLinks:
         uses.put(name, (uses.get(name) or LinkUsage()) + use)
 
     def note(self, record: KeyRecord, node_id: int, use: LinkUsage) -> "Future[None]":
-        """Count a use of a link in a commit of its own; see `count`."""
-        return self._repository.commit(lambda draft: self.count(draft, record, node_id, use))
+        """Count a use of a link in a commit of its own; see `add_usage`."""
+        return self._repository.commit(lambda draft: self.add_usage(draft, record, node_id, use))
 
     def remove_usage_records(self, draft: Draft, names: Sequence[str]) -> None:
         """Remove the usage records of deleted keys."""

@@ -121,7 +121,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     put(call, "/a")
     url = share("/a")["url"]
     with monkeypatch.context() as patch:
-        patch.setattr(PublicLinks, "count", full)
+        patch.setattr(PublicLinks, "add_usage", full)
         assert ask(call, url).status_code == 200
     assert newest(call)["downloads"] == 1
     later(call, 2)
