@@ -184,7 +184,7 @@ class Node:
 
     def record_link_use(self, key: KeyRecord, use: LinkUsage) -> "Future[None]":
         """Count uses of a public link at this node, in a commit of their own."""
-        return self.accounts.public_links.note(key, self.member.node_id, use)
+        return self.accounts.public_links.commit_usage(key, self.member.node_id, use)
 
     def count_failed_login(self, scope: Scope) -> None:
         """Count an invalid key against the client's address.

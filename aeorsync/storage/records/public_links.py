@@ -162,7 +162,7 @@ class PublicLinks:
         name = f"{record.key_id}-{node_id}"
         uses.put(name, (uses.get(name) or LinkUsage()) + use)
 
-    def note(self, record: KeyRecord, node_id: int, use: LinkUsage) -> "Future[None]":
+    def commit_usage(self, record: KeyRecord, node_id: int, use: LinkUsage) -> "Future[None]":
         """Count a use of a link in a commit of its own; see `add_usage`."""
         return self._repository.commit(lambda draft: self.add_usage(draft, record, node_id, use))
 

@@ -74,7 +74,7 @@ def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, shar
     links = call.here.node.accounts.public_links
     key = links.find(made["url"].rpartition("/")[2])
     assert key is not None
-    links.note(key, 99, LinkUsage(downloads=2)).result(30)
+    links.commit_usage(key, 99, LinkUsage(downloads=2)).result(30)
     assert ask(call, made["url"]).status_code == 200
     assert ask(call, made["url"]).status_code == 410
 
