@@ -61,7 +61,7 @@ class NodeTls:
             file, authority, roster.node_id, called, wall, self._install_certificate
         )
         await self._own_certificate.renew(
-            await blocking.run(roster.revocations.until, roster.node_id)
+            await blocking.run(roster.revocations.revoked_until, roster.node_id)
         )
 
     def _install_certificate(self, serial: int) -> None:

@@ -27,7 +27,7 @@ from aeorsync.storage.store.local_records import DECIMAL, LocalRecord
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")
 REVOKED_UNTIL: Final = LocalRecord("members", "revoked until", DECIMAL)
-"""Local record of this node's revocation, as reported by a peer (`Revocations.until`).
+"""Local record of this node's revocation, as reported by a peer (`Revocations.revoked_until`).
 
 The replicated record does not reach a node that is blocked."""
 _FILE: Final = re.compile(r"([0-9A-F]{2,40})\.json\Z")
@@ -89,7 +89,7 @@ class Revocations:
             error.details["revoked_until"] = self._latest_revoked_key_time(node_id)
             raise error
 
-    def until(self, node_id: int) -> int:
+    def revoked_until(self, node_id: int) -> int:
         """Return the time in seconds up to which a node's keys are revoked, or 0 if none is.
 
         The time is in the future if the revoking node's clock was ahead.

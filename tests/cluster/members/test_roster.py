@@ -132,6 +132,6 @@ async def test_new_certificate_is_accepted_after_a_revocation_dated_in_the_futur
         revoked.reject_if_revoked(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
     told = problems.error_response(refused.value)
     await after(ours, error_from_response("http://8", told.status_code, "", bytes(told.body)))
-    fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).until(1))
+    fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).revoked_until(1))
     revoked.reject_if_revoked(1, int(fresh.serial))
     assert revoked.revoked_at(1) is None
