@@ -239,7 +239,7 @@ class RemoteAdmin:
             async with self._lock:
                 # Change the role first, because the node's settings may forbid it.
                 if role := _role_changes(change):
-                    await blocking.await_result(member.roles.change(member.node_id, role))
+                    await blocking.await_result(member.roles.update(member.node_id, role))
                 await blocking.run(
                     save_setting_overrides, self._given, self._node.repository, values
                 )

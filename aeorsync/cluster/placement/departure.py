@@ -181,7 +181,7 @@ class Departure:
 
     async def _set_leaving(self, by: Intent, *, leaving: bool | None) -> None:
         await blocking.await_result(
-            self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
+            self._placement.roles.update(self._node_id, {"leaving": leaving}, by)
         )
         self._state, self._must_retry = LeavingState(leaving=bool(leaving)), True
         self._state_changed.set()

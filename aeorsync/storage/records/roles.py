@@ -117,7 +117,7 @@ class Roles:
             "nothing was changed; write to another node"
         )
 
-    def change(
+    def update(
         self, node_id: int, settings: dict[str, bool | None], by: Intent = NODE_INTENT
     ) -> "Future[None]":
         """Change a node's role. Fields not in ``settings`` are unchanged, and None clears a field.

@@ -145,7 +145,7 @@ async def test_second_release_invalidates_the_first(it: Story) -> None:
 
 async def test_leaving_node_neither_drops_nor_confirms_files(it: Story) -> None:
     for node in (it.writer, it.keepers[0]):
-        node.placement.roles.change(node.id, {"leaving": True}).result(0)
+        node.placement.roles.update(node.id, {"leaving": True}).result(0)
         await it.run.gather()
     await it.run.quiet()
     assert not await it.drops()

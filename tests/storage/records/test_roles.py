@@ -9,10 +9,10 @@ def test_role_change_keeps_omitted_fields_even_if_the_record_is_damaged(
     node: Repository,
 ) -> None:
     roles = node.placement.roles
-    roles.change(8, {"replica_only": True}).result()
+    roles.update(8, {"replica_only": True}).result()
     lose_record(node, ROLES)
     assert roles.get_role(8).replica_only
-    roles.change(8, {"reject_local_writes": True}).result()
+    roles.update(8, {"reject_local_writes": True}).result()
     assert (roles.get_role(8).replica_only, roles.get_role(8).reject_local_writes) == (True, True)
 
 

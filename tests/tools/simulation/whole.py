@@ -304,7 +304,7 @@ class Whole(Small):
         self.said_of.add("/")
         said = {"replica_only": is_replica}
         await self.as_member(
-            node, lambda member: blocking.await_result(member.roles.change(of.id, said))
+            node, lambda member: blocking.await_result(member.roles.update(of.id, said))
         )
 
     # Links
