@@ -185,7 +185,7 @@ class Member:
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)
         supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
-        supervisor.start("role", partial(blocking.run, self.roles.tell))
+        supervisor.start("role", partial(blocking.run, self.roles.publish_settings))
         supervisor.start("source", self.content_fetcher.run)
         supervisor.start("past trees", self.snapshot_trees.run)
         supervisor.start("presence", self._watch.run)

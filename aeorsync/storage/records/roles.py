@@ -75,7 +75,7 @@ class Roles:
         self._all = RecordCache[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
     def apply_settings(self, settings: RoleSettings) -> None:
-        """Apply the role settings of this node. `tell` stores them."""
+        """Apply the role settings of this node. `publish_settings` stores them."""
         self._own_settings = settings
         self._all.invalidate()
 
@@ -139,7 +139,7 @@ class Roles:
 
         return self._repository.commit(operation, by)
 
-    def tell(self) -> None:
+    def publish_settings(self) -> None:
         """Store this node's role settings unless its record is current; durable on return."""
 
         def operation(draft: Draft) -> None:
