@@ -291,7 +291,7 @@ class SyncStats:
         peer, began_ms = link.peer_id, self._wall.now_ms()
 
         def begin() -> None:
-            rows.append(self.history.begin(peer, link.address, direction, began_ms))
+            rows.append(self.history.begin_cycle(peer, link.address, direction, began_ms))
 
         async def end(report: CycleCounts) -> None:
             await blocking.await_result(begun or blocking.submit(begin))

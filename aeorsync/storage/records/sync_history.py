@@ -1,6 +1,6 @@
 """Records each replication cycle with each peer for 30 days, in ``ledger.sqlite3``.
 
-    a cycle begins     `begin` adds a row with the status ``running``
+    a cycle begins     `begin_cycle` adds a row with the status ``running``
     a cycle ends       `end` completes the row
     the node starts    rows that are still ``running`` become ``failed``, as the node had stopped
 
@@ -134,7 +134,7 @@ class SyncHistory:
         is_pruned = self._try_transaction(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
         self._prune_at = now_ms + (_DAY_MS if is_pruned else 0)
 
-    def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
+    def begin_cycle(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
         """Record the start of a cycle. Return its row id for `end`, or 0 if the write failed."""
 
         def work(db: sqlite3.Connection) -> int:

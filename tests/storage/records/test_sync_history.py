@@ -57,13 +57,13 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def note(ledger: SyncHistory, peer: int = 1, at: int = NOW, **end: Any) -> int:
-    row = ledger.begin(peer, "http://b:1", end.pop("direction", "pull"), at)
+    row = ledger.begin_cycle(peer, "http://b:1", end.pop("direction", "pull"), at)
     ledger.end(row, **{"now_ms": at + 5, "status": "success", **end})
     return row
 
 
 def test_row_records_a_cycle_from_start_to_end(ledger: SyncHistory) -> None:
-    row = ledger.begin(7, "http://b:1", "push", NOW)
+    row = ledger.begin_cycle(7, "http://b:1", "push", NOW)
     running = CycleRow(row, 7, "http://b:1", "push", NOW, None, 0, 0, 0, "running", None)
     assert ledger.rows() == [running]
     ledger.end(
@@ -83,7 +83,7 @@ def test_long_errors_are_cut_and_a_clock_that_went_back_makes_no_negative_durati
 def test_rows_survive_a_crash_and_running_rows_are_marked_failed(
     ledger: SyncHistory, path: Path
 ) -> None:
-    done, stray = note(ledger), ledger.begin(2, "http://c:1", "pull", NOW)
+    done, stray = note(ledger), ledger.begin_cycle(2, "http://c:1", "pull", NOW)
     with opened(path) as second:  # the first is not closed: its process was killed
         rows = [(row.id, row.status, row.error, row.duration_ms) for row in second.rows()]
         assert rows == [(stray, "failed", "the node stopped", None), (done, "success", None, 5)]
