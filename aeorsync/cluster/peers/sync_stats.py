@@ -387,7 +387,7 @@ class SyncStats:
         self, row: int, status: Status, report: CycleCounts | None = None, *, error: str | None
     ) -> None:
         await blocking.run(
-            self.history.end,
+            self.history.end_cycle,
             row,
             now_ms=self._wall.now_ms(),
             status=status,

@@ -1,7 +1,7 @@
 """Records each replication cycle with each peer for 30 days, in ``ledger.sqlite3``.
 
     a cycle begins     `begin_cycle` adds a row with the status ``running``
-    a cycle ends       `end` completes the row
+    a cycle ends       `end_cycle` completes the row
     the node starts    rows that are still ``running`` become ``failed``, as the node had stopped
 
 A cycle waits for its row to be written, but never fails because of this file. Rows survive a
@@ -135,7 +135,7 @@ class SyncHistory:
         self._prune_at = now_ms + (_DAY_MS if is_pruned else 0)
 
     def begin_cycle(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
-        """Record the start of a cycle. Return its row id for `end`, or 0 if the write failed."""
+        """Record the start of a cycle. Return its row id for `end_cycle`, or 0 if the write failed."""
 
         def work(db: sqlite3.Connection) -> int:
             if now_ms >= self._prune_at:
@@ -151,7 +151,7 @@ class SyncHistory:
 
         return self._try_transaction(work, 0)
 
-    def end(  # one keyword for each column
+    def end_cycle(  # one keyword for each column
         self,
         row: int,
         *,

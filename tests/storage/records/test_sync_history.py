@@ -58,7 +58,7 @@ def locked(path: Path) -> Iterator[None]:
 
 def note(ledger: SyncHistory, peer: int = 1, at: int = NOW, **end: Any) -> int:
     row = ledger.begin_cycle(peer, "http://b:1", end.pop("direction", "pull"), at)
-    ledger.end(row, **{"now_ms": at + 5, "status": "success", **end})
+    ledger.end_cycle(row, **{"now_ms": at + 5, "status": "success", **end})
     return row
 
 
@@ -66,7 +66,7 @@ def test_row_records_a_cycle_from_start_to_end(ledger: SyncHistory) -> None:
     row = ledger.begin_cycle(7, "http://b:1", "push", NOW)
     running = CycleRow(row, 7, "http://b:1", "push", NOW, None, 0, 0, 0, "running", None)
     assert ledger.rows() == [running]
-    ledger.end(
+    ledger.end_cycle(
         row, now_ms=NOW + 250, status="partial", files=3, skipped=4, bytes=500, error="1 not taken"
     )
     ended = CycleRow(row, 7, "http://b:1", "push", NOW, 250, 3, 4, 500, "partial", "1 not taken")
