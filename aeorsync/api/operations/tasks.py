@@ -261,7 +261,7 @@ async def change_item(call: Call) -> Json[CronReply]:
         item = msgspec.structs.replace(book.get(_id(call)), **changes)
         if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)
-        book.change(item)
+        book.update(item)
         return item
 
     return json_response(_to_cron_reply(call.node, await call.node.tasks.update_schedule(change)))

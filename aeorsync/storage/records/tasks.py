@@ -163,7 +163,7 @@ class ScheduleStore:
             raise BadRequestError(f"an id has 1 to {MAX_ID} characters, and no slash")
         self._save(item)
 
-    def change(self, item: CronItem) -> None:
+    def update(self, item: CronItem) -> None:
         """Replace the item with the same id; durable on return. Raises as `get` does."""
         self.get(item.id)
         self._save(item)
