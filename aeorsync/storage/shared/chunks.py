@@ -216,7 +216,7 @@ class SharedChunkStore(SharedRecords):
         chunks that may be missing or damaged in the database itself. Raises `UnavailableError` and
         changes nothing if this may be the wrong bucket.
         """
-        if locations and not is_lost(self._claim.look()):
+        if locations and not is_lost(self._claim.check_ownership()):
             raise self._claim.wrong_bucket_error()
         # Chunks that were uploaded again or moved meanwhile have a new location and are kept.
         self._pending.drop(
@@ -302,7 +302,7 @@ class SharedChunkStore(SharedRecords):
         def unread() -> set[int]:
             return {location.pack for location in _UNREAD.all(self).values()}
 
-        packing = PackCompactor(self._postgres, self._packs, self._claim.look, unread, backup_days)
+        packing = PackCompactor(self._postgres, self._packs, self._claim.check_ownership, unread, backup_days)
         return packing.estimate(garbage) if dry_run else packing.run(garbage, should_continue)
 
     def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:

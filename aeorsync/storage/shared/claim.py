@@ -104,7 +104,7 @@ class BucketClaim:
     def _node(self) -> int:
         return self._store.head().node
 
-    def look(self) -> StorageOwnership:
+    def check_ownership(self) -> StorageOwnership:
         """Return the current ownership of the bucket folder."""
         try:
             names = self._list_object_names()
@@ -151,7 +151,7 @@ class BucketClaim:
         """
         if _CLAIMED.read(self._store) is None:
             return
-        if not retains_writes(self.look()):
+        if not retains_writes(self.check_ownership()):
             raise self.wrong_bucket_error()
 
     def wrong_bucket_error(self) -> UnavailableError:

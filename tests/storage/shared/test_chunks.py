@@ -153,7 +153,7 @@ def test_recording_a_lost_pack_keeps_chunks_uploaded_again_meanwhile(
             writer.flush()
         return Whose.OURS
 
-    looking = patch.object(reader._claim, "look", send_again)
+    looking = patch.object(reader._claim, "check_ownership", send_again)
     looking.start()
     reader.chunks(ids(FIRST[:1]))
     writer.flush()
