@@ -206,7 +206,7 @@ class BucketClaim:
             )
         return StorageOwnership.OURS if marks <= known else StorageOwnership.COPIED
 
-    def begin(self, packs: ObjectPacks, known_packs: Collection[int]) -> None:
+    def claim_folder(self, packs: ObjectPacks, known_packs: Collection[int]) -> None:
         """Check that the bucket folder belongs to this node, and claim it.
 
         If the bucket cannot be listed, the process starts anyway, because the other processes also

@@ -126,7 +126,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
 
     def begin_run(self) -> None:
         """See the contract."""
-        self._claim.begin(self._packs, self.known_packs())
+        self._claim.claim_folder(self._packs, self.known_packs())
         # Hold the lock, so that the head's data is not deleted before the heartbeat protects it.
         with self.write_lock():
             self.beat()
