@@ -165,7 +165,7 @@ CREATE TABLE marks (
 
 
 class Postgres:
-    """The connections to one database. Thread-safe, except for `writer` and `end`."""
+    """The connections to one database. Thread-safe, except for `writer` and `rollback_writer`."""
 
     def __init__(self, conninfo: str, wall: WallClock, require_new: Callable[[], None]) -> None:
         """Connect and upgrade the tables, waiting for the server if it is unavailable.
@@ -250,14 +250,14 @@ class Postgres:
 
         Raises `psycopg.Error` if the server does not respond.
         """
-        self.end()
+        self.rollback_writer()
         if self._writer is None or self._writer.closed:
             self._writer = connect(self._conninfo)
             self.connected += 1
             self._writer.execute(f"SET idle_in_transaction_session_timeout = {_STUCK_MS}")
         return self._writer
 
-    def end(self) -> None:
+    def rollback_writer(self) -> None:
         """Roll back the writer's transaction if it is still open."""
         writer = self._writer
         if writer is not None and writer.info.transaction_status != TransactionStatus.IDLE:

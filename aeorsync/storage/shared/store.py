@@ -156,7 +156,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
                 yield
             finally:
                 self._lock_holder, self._held = 0, None
-                self._postgres.end()
+                self._postgres.rollback_writer()
 
     def _acquire_write_lock(self) -> Db:
         """Begin a transaction that holds the write lock, and read the newest head."""
