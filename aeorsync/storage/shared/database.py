@@ -245,7 +245,7 @@ class Postgres:
 
         return self.run_with_retries(ask)
 
-    def writer(self) -> Db:
+    def writer_connection(self) -> Db:
         """Return the writer's connection, with no open transaction. Not thread-safe.
 
         Raises `psycopg.Error` if the server does not respond.

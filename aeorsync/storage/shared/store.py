@@ -160,7 +160,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
 
     def _acquire_write_lock(self) -> Db:
         """Begin a transaction that holds the write lock, and read the newest head."""
-        db = self._postgres.writer()
+        db = self._postgres.writer_connection()
 
         def ask(query: str, values: Values) -> Sequence[tuple[Any, ...]]:
             return db.execute(query, values, binary=True).fetchall()

@@ -59,7 +59,7 @@ def test_commits_are_synchronous_regardless_of_the_database_default(
     place.db.execute(f"ALTER DATABASE postgres SET synchronous_commit = '{default}'")
     place.callback(place.db.execute, "ALTER DATABASE postgres RESET synchronous_commit")
     database, ask = place.open()._postgres, "SHOW synchronous_commit"
-    assert database.rows(ask) == database.writer().execute(ask).fetchall() == [(used,)]
+    assert database.rows(ask) == database.writer_connection().execute(ask).fetchall() == [(used,)]
 
 
 @pytest.fixture(params=["SQL_ASCII", "LATIN1", "UTF8"])
