@@ -41,7 +41,7 @@ class ProcessRegistry:
         """Choose an id for this process."""
         self.own = randomness.nonzero(62)
 
-    def beat(self, db: Db, oldest: int, url: str = "") -> None:
+    def send_heartbeat(self, db: Db, oldest: int, url: str = "") -> None:
         """Send a heartbeat with the oldest head in use, and remove dead processes."""
         db.execute(
             "INSERT INTO processes (id, url, oldest, seen) VALUES (%s, %s, %s, now())"

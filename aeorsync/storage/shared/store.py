@@ -242,7 +242,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         found: list[str | None] = [None]
 
         def work(db: Db) -> None:
-            self._processes.beat(db, seq if oldest is None else min(seq, oldest), url)
+            self._processes.send_heartbeat(db, seq if oldest is None else min(seq, oldest), url)
             found[0] = (
                 self._processes.acquire_leader_lease(db, is_grace_over=now >= self._grace_ends_at)
                 if url
