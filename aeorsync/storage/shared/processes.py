@@ -85,7 +85,7 @@ class ProcessRegistry:
         ).fetchall()
         return None if holder == self.own else str(url)
 
-    def leave(self, db: Db) -> None:
+    def unregister(self, db: Db) -> None:
         """Unregister this process and release its lease."""
         db.execute("DELETE FROM leases WHERE holder = %s", (self.own,))
         db.execute("DELETE FROM processes WHERE id = %s", (self.own,))

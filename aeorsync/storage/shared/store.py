@@ -408,7 +408,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         """See the contract."""
         with suppress(AeorError):
             self.flush()
-            self._postgres.write(self._processes.leave)
+            self._postgres.write(self._processes.unregister)
         self._postgres.close()
         self._closed()
 
