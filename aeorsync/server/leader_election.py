@@ -52,7 +52,7 @@ class LeaderElection:
             try:
                 if self._commit_listener is None:
                     self._commit_listener = await blocking.run(self._store.open_commit_listener)
-                address = await blocking.run(self._store.beat, self._url)
+                address = await blocking.run(self._store.send_heartbeat, self._url)
             except AeorError as error:
                 log.warning("the shared store does not respond", reason=error.message)
                 return
@@ -81,7 +81,7 @@ class LeaderElection:
         while True:
             await asyncio.sleep(HEARTBEAT_S)
             with suppress(AeorError):
-                await blocking.run(self._store.beat, self._url)
+                await blocking.run(self._store.send_heartbeat, self._url)
 
     async def run(self) -> None:
         """Check the lease periodically, and sooner if the leader does not respond."""

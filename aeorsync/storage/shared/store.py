@@ -129,7 +129,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._claim.claim_folder(self._packs, self.known_packs())
         # Hold the lock, so that the head's data is not deleted before the heartbeat protects it.
         with self.write_lock():
-            self.beat()
+            self.send_heartbeat()
 
     def require_own_bucket(self) -> None:
         """Check that the bucket contains this node's packs, without changing anything.
@@ -228,7 +228,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._adopt_head(self._find_newest(ask), ask)
         return self._newest.number != known
 
-    def beat(self, url: str = "") -> str | None:
+    def send_heartbeat(self, url: str = "") -> str | None:
         """Send a heartbeat to the other processes. Call this every `HEARTBEAT_S` seconds.
 
         ``url`` is the address of this process, or empty while it cannot be the leader. Returns the

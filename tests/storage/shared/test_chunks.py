@@ -131,7 +131,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
     idle = place.start()
     with patch("aeorsync.storage.shared.pending.PACK_BYTES", SIZE):
         idle.put_chunks(SECOND)
-    idle.beat()
+    idle.send_heartbeat()
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
     compact(store)
     keep(idle, *SECOND)

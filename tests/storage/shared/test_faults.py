@@ -193,7 +193,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
     for _ in range(2):
         with pytest.raises(UnavailableError, match="too long"):
             store.node(b"n" * 32)
-        store.beat()
+        store.send_heartbeat()
     store.pins.release(0)
     with pytest.raises(CorruptError):
         store.node(b"n" * 32)
@@ -202,7 +202,7 @@ def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
 def takes_over(store: SharedStore) -> None:
     """Wait until the store becomes leader, long before the old lease would expire."""
     for _ in range(200):
-        if store.beat("http://other") is None:
+        if store.send_heartbeat("http://other") is None:
             return
         time.sleep(0.05)
     pytest.fail("the work stays with the dead one")
@@ -214,13 +214,13 @@ def test_dead_leader_is_replaced_immediately(
     monkeypatch.setattr(processes, "FAILOVER_GRACE_S", 0)
     one, other = place.open(), place.open()
     alive = one.open_commit_listener()
-    assert one.beat("http://one") is None
+    assert one.send_heartbeat("http://one") is None
     with closing(other.open_commit_listener()):
         for _ in range(3):
-            assert other.beat("http://other") == "http://one"
+            assert other.send_heartbeat("http://other") == "http://one"
         alive.close()
         takes_over(other)
-        assert one.beat("http://one") == "http://other"
+        assert one.send_heartbeat("http://one") == "http://other"
 
 
 def test_database_failover_does_not_change_the_leader(
@@ -230,14 +230,14 @@ def test_database_failover_does_not_change_the_leader(
     one, other = place.open(), place.open()
     other._wall = clock = FakeClock()
     with closing(one.open_commit_listener()), closing(other.open_commit_listener()):
-        assert one.beat("http://one") is None
+        assert one.send_heartbeat("http://one") is None
     # All connections are lost together, and the leader is the last to reconnect.
     with closing(other.open_commit_listener()):
-        assert other.beat("http://other") == "http://one"
+        assert other.send_heartbeat("http://other") == "http://one"
         with closing(one.open_commit_listener()):
-            assert one.beat("http://one") is None
+            assert one.send_heartbeat("http://one") is None
             clock.now += 11_000
-            assert other.beat("http://other") == "http://one"
+            assert other.send_heartbeat("http://other") == "http://one"
         takes_over(other)
 
 

@@ -39,14 +39,14 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
     reader, writer = place.process(), place.process()
     write(reader, "/first")
     with reader.view() as view:
-        reader.store.beat()
+        reader.store.send_heartbeat()
         for number in range(5):
             write(writer, f"/later/{number}")
         assert writer.store.pins.dropped_nodes()
         reader._cache.clear()
         assert [key for key, _ in view.walk()] == [b"first"]
     write(reader, "/last")
-    reader.store.beat()
+    reader.store.send_heartbeat()
     write(writer, "/end")
     write(writer, "/very-end")
     assert len(writer.store.pins.dropped_nodes()) <= 4
