@@ -127,9 +127,9 @@ class PlainRepository:
 
     # Local records
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         """Return one local record, or None."""
-        return self._store.note(space, name)
+        return self._store.get_record(space, name)
 
     def notes(self, space: str) -> dict[str, bytes]:
         """Return all local records of one space, by name."""

@@ -202,7 +202,7 @@ def test_notes_are_kept_by_space_and_name(store: Store) -> None:
     store.set_record("cursors", "a", b"3")
     store.set_record("links", "b", None)
     store.set_record("links", "nobody", None)
-    assert (store.note("links", "a"), store.note("links", "b")) == (b"1", None)
+    assert (store.get_record("links", "a"), store.get_record("links", "b")) == (b"1", None)
     assert (store.notes("links"), store.notes("none")) == ({"a": b"1"}, {})
 
 

@@ -226,7 +226,7 @@ class MemoryStore:
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         return {name: self._answers[name] for name in names if name in self._answers}
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         return self._notes.get(space, {}).get(name)
 
     def notes(self, space: str) -> dict[str, bytes]:

@@ -125,7 +125,7 @@ class DeadProperties:
                 used = self._index.cost_of(record.quota_account)
                 if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
                     raise _quota_error()
-                if data := self._store.note(_RECORDS.space, record.name):
+                if data := self._store.get_record(_RECORDS.space, record.name):
                     self._write(
                         _rebased(record, path, to), record.value, data, record.quota_account
                     )
@@ -138,7 +138,7 @@ class DeadProperties:
                 created = _creation_time(view, target)
                 has_left = _creation_time(view, record.path) != record.value
                 if has_left and created is not None and created != record.value:
-                    prepared = self._store.note(_RECORDS.space, _name(target, record.value))
+                    prepared = self._store.get_record(_RECORDS.space, _name(target, record.value))
                     if prepared:
                         self._write(target, created, prepared, record.quota_account)
 
@@ -150,7 +150,7 @@ class DeadProperties:
             target = _rebased(record, path, to)
             with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
-                data = self._store.note(_RECORDS.space, record.name)
+                data = self._store.get_record(_RECORDS.space, record.name)
                 if created is not None and data and self.has_room(_cost(target, data)):
                     self._write(target, created, data, self._payer)
 

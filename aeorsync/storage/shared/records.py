@@ -166,7 +166,7 @@ class SharedRecords:
         query = f"SELECT name, value FROM answers WHERE name{condition}"  # noqa: S608
         return dict(self._postgres.rows(query, values))
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         """See the contract."""
         query = "SELECT value FROM notes WHERE space = %s AND name = %s"
         found: bytes | None = self._fetch_value(query, space, name)

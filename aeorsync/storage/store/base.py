@@ -402,7 +402,7 @@ class Store(Protocol):
         been stored.
         """
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         """Return one local record, or None."""
 
     def notes(self, space: str) -> dict[str, bytes]:

@@ -22,7 +22,7 @@ T = TypeVar("T")
 class LocalRecordStore(Protocol):
     """A holder of local records: a `Store` or a repository."""
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         """See `Store`."""
 
     def notes(self, space: str) -> dict[str, bytes]:
@@ -78,7 +78,7 @@ class LocalRecord(Generic[T]):
 
     def read(self, store: LocalRecordStore) -> T | None:
         """Return the record's value, or None if the record does not exist."""
-        data = store.note(self.space, self.name)
+        data = store.get_record(self.space, self.name)
         return None if data is None else self.encoding.decode(data)
 
     def write(self, store: LocalRecordStore, value: T) -> None:

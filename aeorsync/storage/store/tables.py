@@ -113,7 +113,7 @@ class EmbeddedRecords:
         query = "SELECT name, value FROM answers WHERE name = ?"
         return dict(row for name in names for row in self._database.rows(query, (name,)))
 
-    def note(self, space: str, name: str) -> bytes | None:
+    def get_record(self, space: str, name: str) -> bytes | None:
         rows = self._database.rows(
             "SELECT value, sum FROM notes WHERE space = ? AND name = ?", (space, name)
         )

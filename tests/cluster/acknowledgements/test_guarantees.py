@@ -268,7 +268,7 @@ async def test_node_votes_after_a_complete_pull_from_a_majority_of_the_others(
     assert not await vote.is_voting()
     await vote.record_complete_pull(3)
     assert await vote.is_voting()
-    assert ours.note("votes", "joining") is None
+    assert ours.get_record("votes", "joining") is None
 
 
 @pytest.mark.parametrize("size", [2, 3])

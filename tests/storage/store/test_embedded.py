@@ -56,7 +56,7 @@ def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
         store.retain_nodes_up_to(head.seq)
     with closing(EmbeddedStore(tmp_path, first_head(99))) as store:
         assert (store.head(), has_all(store, A)) == (head, True)
-        assert (store.conflicts(b"", 9), store.note("links", "a")) == ([b"c"], b"1")
+        assert (store.conflicts(b"", 9), store.get_record("links", "a")) == ([b"c"], b"1")
         step(store, dropped=[NAME])
         step(store)
         assert store.node(NAME) == b"body"

@@ -43,7 +43,7 @@ def test_note_encodings_are_stable(
     )
     assert kind.at("b").read(store) is None
     kind.at("b").write(store, value)
-    assert store.note("a", "b") == data
+    assert store.get_record("a", "b") == data
     assert kind.all(store) == {"b": value}
     kind.at("b").remove(store)
     assert kind.all(store) == {}

@@ -102,7 +102,7 @@ def seen(node: Repository) -> tuple[object, ...]:
         files(node),
         [(found.path, len(found.entry.versions)) for found in node.conflicts()],
         snapshots(node),
-        node.note("links", "1"),
+        node.get_record("links", "1"),
         node.known_versions(),
     )
 
@@ -250,4 +250,4 @@ def test_move_fails_if_the_target_loses_records(
             move.finish(lambda: MOVED_TO.write(source, "there"))
     refuses(new, "not all data")
     with running(old) as node:
-        assert node.note("links", "1") == b"a peer"
+        assert node.get_record("links", "1") == b"a peer"

@@ -87,7 +87,7 @@ class RefusingStore(Store):
             super().__init__(disk)
 
     def note(self, *, is_promised: bool = True) -> None:  # noqa: ARG002 - as its base
-        """See `Store.note`."""
+        """See `Store.get_record`."""
         self.told.append(see(self.repository))
 
     def do(self, act: store.Act) -> None:

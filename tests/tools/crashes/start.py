@@ -147,7 +147,7 @@ class StartStory:
         folder.remove_unshown_key()
 
     def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
-        is_joined = data.repository.note("joined", _MEMBER) == fingerprint(data.key)
+        is_joined = data.repository.get_record("joined", _MEMBER) == fingerprint(data.key)
         is_done = DataFolder(base / "data").read_granted_join() is None
         return Told(data.repository.head.node, data.key.to_text(), root, is_joined and is_done)
 
