@@ -131,9 +131,9 @@ class PlainRepository:
         """Return one local record, or None."""
         return self._store.get_record(space, name)
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         """Return all local records of one space, by name."""
-        return self._store.notes(space)
+        return self._store.list_records(space)
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
         """Write (or, with None, remove) a local record; durable on return."""

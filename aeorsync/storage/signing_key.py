@@ -63,7 +63,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
 def has_run(repository: Repository) -> bool:
     """Whether a node ever ran with this data; files may also come from ``aeorsync import``."""
     # With an identity file, the first release did not record the key, but did store a schedule.
-    return any(repository.notes(space) for space in (_CLUSTER_NAMES.space, "cron"))
+    return any(repository.list_records(space) for space in (_CLUSTER_NAMES.space, "cron"))
 
 
 def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:

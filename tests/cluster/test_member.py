@@ -230,7 +230,7 @@ async def test_removed_peer_is_notified_and_forgotten(
         with pytest.raises(NotFoundError):
             await member.remove_peer(2)
         assert member.peers() == peer.listeners == PeerConnectionStore(ours).load_all() == []
-        assert ours.notes("cursors") == {}
+        assert ours.list_records("cursors") == {}
         await add(member, B)
     assert [body.get("cursor") for body in peer.said("/sync/diff")].count(None) == 2
 

@@ -97,10 +97,10 @@ def test_snapshot_tree_is_fetched_once_and_forgotten_with_the_snapshot(
     assert is_whole(ours, root)
     peer.requests.clear()
     assert completes(ours, peer)
-    assert (peer.requests, list(ours.notes("past trees"))) == ([], [root.hex()])
+    assert (peer.requests, list(ours.list_records("past trees"))) == ([], [root.hex()])
     ours.commit(lambda draft: delete(draft, RECORD)).result(timeout=30)
     assert completes(ours, peer)
-    assert ours.notes("past trees") == {}
+    assert ours.list_records("past trees") == {}
 
 
 def test_interrupted_tree_fetch_resumes(ours: Repository, peer: FakePeer, root: bytes) -> None:
@@ -157,7 +157,7 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     async with beside(SnapshotTreeFetcher(ours, ContentFetcher(ours, lambda: remotes)).run()):
         await asyncio.sleep(0.05)
         remotes, peer.down = [peer.remote()], False
-        await until(lambda: ours.notes("past trees"))
+        await until(lambda: ours.list_records("past trees"))
     assert is_whole(ours, root)
 
 
@@ -194,4 +194,4 @@ def test_tree_with_invalid_paths_never_counts_as_complete(
         name_snapshot(theirs, name, node_id(body))
     cycle(ours, peer)
     assert not completes(ours, peer)
-    assert list(ours.notes("past trees")) == [node_id(sound).hex()]
+    assert list(ours.list_records("past trees")) == [node_id(sound).hex()]

@@ -283,5 +283,5 @@ def test_a_disk_that_cannot_be_read_for_a_while_loses_nothing(
     assert {path: get(repository, path) for path in bodies} == bodies
     assert verify(repository).count == 0
     assert repository.lost_chunks.list_to_fetch(100) == []
-    assert repository.notes("unread chunks") == {}
+    assert repository.list_records("unread chunks") == {}
     repository.close()

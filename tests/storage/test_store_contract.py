@@ -203,7 +203,7 @@ def test_notes_are_kept_by_space_and_name(store: Store) -> None:
     store.set_record("links", "b", None)
     store.set_record("links", "nobody", None)
     assert (store.get_record("links", "a"), store.get_record("links", "b")) == (b"1", None)
-    assert (store.notes("links"), store.notes("none")) == ({"a": b"1"}, {})
+    assert (store.list_records("links"), store.list_records("none")) == ({"a": b"1"}, {})
 
 
 # Tree nodes
@@ -269,7 +269,7 @@ def test_take_over_replaces_the_store_metadata(store: MovableStore) -> None:
     assert (store.head(), store.own_incarnation) == (head, None)
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)
     assert (store.seq_of_root(head.root), store.seq_of_root(HEAD.root)) == (50, None)
-    assert store.notes("links") == {"1": b"2"}
+    assert store.list_records("links") == {"1": b"2"}
     assert store.stored_responses([b"a" * 16, b"x" * 16]) == {b"a" * 16: b"second"}
     store.begin_run()
     assert store.epochs[:2] == taken.epochs

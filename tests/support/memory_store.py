@@ -229,7 +229,7 @@ class MemoryStore:
     def get_record(self, space: str, name: str) -> bytes | None:
         return self._notes.get(space, {}).get(name)
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         return dict(self._notes.get(space, {}))
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
@@ -250,7 +250,7 @@ class MemoryStore:
 
     def metadata(self) -> StoreMetadata:
         notes = {
-            (space, name): one for space in self._notes for name, one in self.notes(space).items()
+            (space, name): one for space in self._notes for name, one in self.list_records(space).items()
         }
         notes.pop(EPOCHS.key, None)
         conflicts, answers = sorted(self._conflicts), dict(self._answers)

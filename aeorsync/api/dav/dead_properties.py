@@ -188,7 +188,7 @@ class DeadProperties:
 
     def _read_all(self) -> Iterator[Record]:
         payers = _PAYERS.all(self._store)
-        for name, data in self._store.notes(_RECORDS.space).items():
+        for name, data in self._store.list_records(_RECORDS.space).items():
             created, _, rest = name.partition("/")
             path, payer = TreePath(f"/{rest}"), payers.pop(name, _ROOT_PAYER)
             yield IndexEntry(name, path, payer, _cost(path, data), int(created, 16))

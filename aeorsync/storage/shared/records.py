@@ -172,7 +172,7 @@ class SharedRecords:
         found: bytes | None = self._fetch_value(query, space, name)
         return found
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         """See the contract."""
         query = "SELECT name, value FROM notes WHERE space = %s ORDER BY name"
         return dict(self._postgres.rows(query, (space,)))

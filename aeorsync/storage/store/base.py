@@ -405,7 +405,7 @@ class Store(Protocol):
     def get_record(self, space: str, name: str) -> bytes | None:
         """Return one local record, or None."""
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         """Return all local records of one space, by name."""
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:

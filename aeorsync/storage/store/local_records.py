@@ -7,7 +7,7 @@
     _CURSORS.at(name).read(store)
 
 Local records do not replicate. Their names and encodings exist in released data folders, so
-neither may change. The database table that holds them is called ``notes``.
+neither may change. The database table that holds them is called ``list_records``.
 """
 
 from collections.abc import Callable
@@ -25,7 +25,7 @@ class LocalRecordStore(Protocol):
     def get_record(self, space: str, name: str) -> bytes | None:
         """See `Store`."""
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         """See `Store`."""
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
@@ -104,4 +104,4 @@ class LocalRecordMap(Generic[T]):
     def all(self, store: LocalRecordStore) -> dict[str, T]:
         """Return the values of all records, ordered by name."""
         decode = self.encoding.decode
-        return {name: decode(data) for name, data in store.notes(self.space).items()}
+        return {name: decode(data) for name, data in store.list_records(self.space).items()}

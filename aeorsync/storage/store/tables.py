@@ -119,7 +119,7 @@ class EmbeddedRecords:
         )
         return verify_record(space, name, *rows[0]) if rows else None
 
-    def notes(self, space: str) -> dict[str, bytes]:
+    def list_records(self, space: str) -> dict[str, bytes]:
         rows = self._database.rows(
             "SELECT name, value, sum FROM notes WHERE space = ? ORDER BY name", (space,)
         )

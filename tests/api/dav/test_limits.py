@@ -171,7 +171,7 @@ def test_a_request_reads_only_the_properties_and_locks_of_its_paths(
         return lambda space, *rest: (spaces.append(space), read(space, *rest))[1]
 
     store = call.repository.store
-    with patch.object(store, "notes", spy(store.notes)):
+    with patch.object(store, "list_records", spy(store.list_records)):
         assert dav("PROPPATCH", "/a", RED).status_code == 207
         assert dav("MOVE", "/a", destination="/b").status_code == 201
         assert color(dav, "/b") == "red"
@@ -208,17 +208,17 @@ def test_properties_of_files_deleted_by_other_routes_free_their_quota(
     assert dav("PROPPATCH", "/z", LARGE, token=key).status_code == 207
     call("DELETE", "/files/z")
     assert dav("PROPPATCH", "/y", LARGE, token=key).status_code == 207
-    assert len(call.repository.notes("webdav properties")) == 3
-    assert len(call.repository.notes("webdav property payers")) == 1
+    assert len(call.repository.list_records("webdav properties")) == 3
+    assert len(call.repository.list_records("webdav property payers")) == 1
 
 
 def test_a_refused_move_leaves_no_copies_of_properties(call: Browser, dav: Dav) -> None:
     fill(call, "/d/a", "/d.txt", "/e/b")
     for path in ("/d/a", "/d.txt"):
         dav("PROPPATCH", path, RED)
-    before = call.repository.notes("webdav properties")
+    before = call.repository.list_records("webdav properties")
     assert dav("MOVE", "/d", destination="/e", overwrite="F").status_code == 412
-    assert call.repository.notes("webdav properties") == before
+    assert call.repository.list_records("webdav properties") == before
 
 
 @EACH_STORE

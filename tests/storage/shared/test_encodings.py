@@ -37,7 +37,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         else:
             node.set_record("links", "☾", notes.setdefault("☾", b"far"))
         lose(node.store, [lost])
-        assert (node.notes("links"), node.lost_chunks.list_to_fetch(9)) == (notes, [lost])
+        assert (node.list_records("links"), node.lost_chunks.list_to_fetch(9)) == (notes, [lost])
     with (
         closing(SharedStore(conninfo, bucket, first_head(8), WALL)) as source,
         closing(EmbeddedStore(tmp_path, first_head(9))) as target,
@@ -45,7 +45,7 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         move = StoreMove(source, target)
         move.copy("there")
         move.finish()
-        assert (target.notes("links"), lost.hex() in LOST_CHUNKS.all(target)) == (notes, True)
+        assert (target.list_records("links"), lost.hex() in LOST_CHUNKS.all(target)) == (notes, True)
     with closing(open_repository(tmp_path, 9, WALL)) as node:
         assert files(node) == {"/Übung/Größe.txt": "naïve ☾".encode()}
 
