@@ -104,7 +104,7 @@ class DiskSpace(StorageSpace):
         # Called after a part of the reserve was given to the database.
         self.on_reserve_released: Callable[[], object] = lambda: None
         # Called when the reserve is exhausted; frees other space and returns the bytes freed.
-        self.last: Callable[[], int] = lambda: 0
+        self.on_reserve_exhausted: Callable[[], int] = lambda: 0
         self._folder = folder
         self._wall = wall
         self._reserve = ReserveFile(folder)
@@ -173,7 +173,7 @@ class DiskSpace(StorageSpace):
                 return work()
             except (UnavailableError, OSError) as error:
                 if not self._is_lack_of_space(error) or not (
-                    self._release_reserve() or self.last()
+                    self._release_reserve() or self.on_reserve_exhausted()
                 ):
                     raise
 
