@@ -116,14 +116,14 @@ class DiskSpace(StorageSpace):
         self._quota_backoff_s = _QUOTA_BACKOFF_S
 
     def available_bytes(self) -> int:
-        return self._spare(
+        return self._compute_available(
             self._over_quota_bytes if self._wall.monotonic() < self._over_quota_until else 0
         )
 
     def total(self) -> int:
         return DiskUsage.for_folder(self._folder).total
 
-    def _spare(self, over_quota: int) -> int:
+    def _compute_available(self, over_quota: int) -> int:
         disk = DiskUsage.for_folder(self._folder)
         missing = self._reserve.missing if self._maintains_reserve else 0
         return max(0, disk.free - over_quota - missing - disk.part(MIN_FREE_BYTES))
@@ -132,7 +132,7 @@ class DiskSpace(StorageSpace):
         if size > self._credit:
             self._credit = 0
             # Ignore a suspected quota here, because the write shows whether it still applies.
-            self._require_fit(size, self._spare(0))
+            self._require_fit(size, self._compute_available(0))
             self._credit = max(size, min(_CREDIT, self.step()))
         self._credit -= size
 
@@ -144,7 +144,7 @@ class DiskSpace(StorageSpace):
         """Record that the system refused a write for lack of space."""
         self.is_under_pressure = True
         self._credit = 0
-        if self._spare(0):
+        if self._compute_available(0):
             # The disk has free space, so most likely a quota refused the write. Quotas cannot be
             # read. For a while, only space that becomes free from now on counts as free.
             self._over_quota_bytes = DiskUsage.for_folder(self._folder).free

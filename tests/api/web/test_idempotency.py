@@ -275,7 +275,7 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
     first = again(call, "PUT", "/files/a", content=body)
     if trouble == "full":
         room = call.repository.store.disk_space
-        monkeypatch.setattr(room, "_spare", lambda _: 0)
+        monkeypatch.setattr(room, "_compute_available", lambda _: 0)
         monkeypatch.setattr(room, "_credit", 0)
     else:
         call.here.node.member.write_rejection_reason = AsyncMock(return_value="it takes nothing")
