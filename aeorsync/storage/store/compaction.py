@@ -103,7 +103,7 @@ class Compaction:
                 break
             if not _needs_rewrite(sizes[number], live, garbage):
                 continue
-            bad, step = list[bytes](), self.disk_space.step()
+            bad, step = list[bytes](), self.disk_space.compaction_step_bytes()
             for batch in batch_by_size(
                 self._list_indexed_chunks(number), lambda it: it[1].stored, step
             ):

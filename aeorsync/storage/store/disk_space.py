@@ -133,10 +133,10 @@ class DiskSpace(StorageSpace):
             self._credit = 0
             # Ignore a suspected quota here, because the write shows whether it still applies.
             self._require_fit(size, self._compute_available(0))
-            self._credit = max(size, min(_CREDIT, self.step()))
+            self._credit = max(size, min(_CREDIT, self.compaction_step_bytes()))
         self._credit -= size
 
-    def step(self) -> int:
+    def compaction_step_bytes(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
         return DiskUsage.for_folder(self._folder).part(MIN_FREE_BYTES) // _STEPS
 
