@@ -160,7 +160,7 @@ class DiskSpace(StorageSpace):
             if missing and disk.free > missing + disk.part(MIN_FREE_BYTES) // 2:
                 self._reserve.grow()
 
-    def save(self) -> None:
+    def restore_reserve_on_close(self) -> None:
         """Restore the reserve using the space freed by closing the database."""
         if self._maintains_reserve:
             with self._lock:

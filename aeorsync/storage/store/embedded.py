@@ -387,7 +387,7 @@ class EmbeddedStore(EmbeddedRecords):
                 startup_checks.unmark_log(self._database, self._file)
         finally:
             self._database.close()
-            self.disk_space.save()
+            self.disk_space.restore_reserve_on_close()
             self._packs.close()
             self._lock.release()
 
