@@ -27,7 +27,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 MIN_FREE_BYTES: Final = 64 << 20
-"""Bytes that files leave free; less on a small disk (`DiskUsage.part`)."""
+"""Bytes that files leave free; less on a small disk (`DiskUsage.cap_for_small_disk`)."""
 _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
 _STEPS: Final = 8
@@ -126,7 +126,7 @@ class DiskSpace(StorageSpace):
     def _compute_available(self, over_quota: int) -> int:
         disk = DiskUsage.for_folder(self._folder)
         missing = self._reserve.missing if self._maintains_reserve else 0
-        return max(0, disk.free - over_quota - missing - disk.part(MIN_FREE_BYTES))
+        return max(0, disk.free - over_quota - missing - disk.cap_for_small_disk(MIN_FREE_BYTES))
 
     def claim_bytes(self, size: int) -> None:
         if size > self._credit:
@@ -138,7 +138,7 @@ class DiskSpace(StorageSpace):
 
     def compaction_step_bytes(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
-        return DiskUsage.for_folder(self._folder).part(MIN_FREE_BYTES) // _STEPS
+        return DiskUsage.for_folder(self._folder).cap_for_small_disk(MIN_FREE_BYTES) // _STEPS
 
     def record_full_disk(self) -> None:
         """Record that the system refused a write for lack of space."""
@@ -157,7 +157,7 @@ class DiskSpace(StorageSpace):
         self._maintains_reserve = True
         with self._lock:
             disk, missing = DiskUsage.for_folder(self._folder), self._reserve.missing
-            if missing and disk.free > missing + disk.part(MIN_FREE_BYTES) // 2:
+            if missing and disk.free > missing + disk.cap_for_small_disk(MIN_FREE_BYTES) // 2:
                 self._reserve.grow()
 
     def restore_reserve_on_close(self) -> None:
@@ -251,7 +251,7 @@ class DiskUsage(msgspec.Struct, frozen=True):
             return cls(_UNLIMITED, _UNLIMITED)  # the next write reports the problem
         return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
 
-    def part(self, max_bytes: int) -> int:
+    def cap_for_small_disk(self, max_bytes: int) -> int:
         """Return ``max_bytes`` bytes, or the disk's size divided by `SMALL_DISK_DIVISOR` if that is less."""
         return min(max_bytes, self.total // SMALL_DISK_DIVISOR)
 
@@ -279,7 +279,7 @@ class ReserveFile:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, DiskUsage.for_folder(self._folder).part(RESERVE_BYTES) - self.size)
+        return max(0, DiskUsage.for_folder(self._folder).cap_for_small_disk(RESERVE_BYTES) - self.size)
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
@@ -293,7 +293,7 @@ class ReserveFile:
         """Release one part of the reserve. Return False if nothing is left."""
         held = self.size
         if held:
-            part = DiskUsage.for_folder(self._folder).part(RESERVE_BYTES) // _PARTS
+            part = DiskUsage.for_folder(self._folder).cap_for_small_disk(RESERVE_BYTES) // _PARTS
             self._resize(held, max(0, held - max(part, 1)))
         return bool(held)
 
