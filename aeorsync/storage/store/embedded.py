@@ -222,7 +222,7 @@ class EmbeddedStore(EmbeddedRecords):
         Chunks that are ``absent`` from the index are also recorded as lost. Raises
         `UnavailableError` and changes nothing if the packs may be only temporarily unavailable.
         """
-        if locations and not is_lost(self._packs.place()):
+        if locations and not is_lost(self._packs.check_ownership()):
             raise UnavailableError(f"{_PACKS_MISSING}; nothing was changed")
         self._pending.drop_unreadable(locations)
         with self._database.transaction() as db:
@@ -239,7 +239,7 @@ class EmbeddedStore(EmbeddedRecords):
                 write_local_record(db, LOST_CHUNKS.space, name.hex(), b"")
 
     def removal_blocker(self) -> str | None:
-        return None if is_garbage(self._packs.place()) else _PACKS_MISSING
+        return None if is_garbage(self._packs.check_ownership()) else _PACKS_MISSING
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:
         rows = self._database.fetch_typed_rows(

@@ -253,7 +253,7 @@ class Packs:
         packs = (pack for pack in self._folder.glob("*.pack") if pack.stem.isdecimal())
         return {int(pack.stem): pack.stat().st_size for pack in packs}
 
-    def place(self) -> StorageOwnership:
+    def check_ownership(self) -> StorageOwnership:
         """Return whether the folder is still the original. It differs if the disk is unmounted."""
         try:
             return (
@@ -335,7 +335,7 @@ class Packs:
         self._handles.clear()
 
     def _start_pack(self) -> None:
-        if self.place() is not StorageOwnership.OURS:
+        if self.check_ownership() is not StorageOwnership.OURS:
             raise OSError(errno.ENOENT, "the packs folder is missing")
         number = self.newest + 1
         handle = _OpenPack(self._path(number), os.O_CREAT | os.O_EXCL)
