@@ -179,7 +179,7 @@ class Compaction:
         end = self._last_indexed_offset(number)
         if end is not None:
             with suppress(OSError):
-                self.packs.cut(number, end or len(MAGIC))
+                self.packs.truncate(number, end or len(MAGIC))
 
     def _last_indexed_offset(self, number: int) -> int | None:
         """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""

@@ -284,7 +284,7 @@ class Packs:
             is_open = self._end < SEAL_SIZE
             return {n for n in self.sizes() if n < self.newest or not is_open}
 
-    def cut(self, number: int, end: int) -> int:
+    def truncate(self, number: int, end: int) -> int:
         """Truncate a sealed pack at an offset, and return the bytes freed.
 
         A reader with an old location beyond ``end`` fails and looks up the new location.
@@ -304,7 +304,7 @@ class Packs:
         with self._append_lock:
             if self._has_appended:
                 return 0  # some of it may be committed soon
-            return sum(self.cut(n, ends.get(n, len(MAGIC))) for n in self.sizes())
+            return sum(self.truncate(n, ends.get(n, len(MAGIC))) for n in self.sizes())
 
     def remove(self, number: int) -> None:
         """Remove a sealed pack without indexed chunks; durable on return.

@@ -110,5 +110,5 @@ def test_a_pack_stays_open_until_it_was_read_synced_or_cut(made: Packs) -> None:
     ):
         made._read_run(list(places.items()))
         made.sync()
-        made.cut(1, 100)
+        made.truncate(1, 100)
     assert open_ones == [True] * 3
