@@ -250,7 +250,9 @@ class MemoryStore:
 
     def metadata(self) -> StoreMetadata:
         notes = {
-            (space, name): one for space in self._notes for name, one in self.list_records(space).items()
+            (space, name): one
+            for space in self._notes
+            for name, one in self.list_records(space).items()
         }
         notes.pop(EPOCHS.key, None)
         conflicts, answers = sorted(self._conflicts), dict(self._answers)

@@ -95,7 +95,9 @@ async def revoke(call: Call) -> Json[CertificateState]:
     shown = revocations.last_presented_serial(node_id)
     # A key created after a revocation may have a creation time in the future.
     latest = (
-        revocations.revoked_until(node_id) + 1 if shown is None else Serial.from_int(shown).key_created
+        revocations.revoked_until(node_id) + 1
+        if shown is None
+        else Serial.from_int(shown).key_created
     )
     made = max(now, latest)
     await blocking.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)

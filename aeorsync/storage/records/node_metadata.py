@@ -178,7 +178,9 @@ class NodeMetadataStore:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         stored, own, known = self._stored.current(), self.own, self._known
         if known is None or known.stored is not stored or known.own is not own:
-            metadata = dict(stored.metadata) if own is None else {**stored.metadata, self._node_id: own}
+            metadata = (
+                dict(stored.metadata) if own is None else {**stored.metadata, self._node_id: own}
+            )
             names = _display_names(metadata, stored.members | {self._node_id})
             self._known = known = _CachedMetadata(stored, own, metadata, names)
         return known

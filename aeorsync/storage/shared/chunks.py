@@ -302,7 +302,9 @@ class SharedChunkStore(SharedRecords):
         def unread() -> set[int]:
             return {location.pack for location in _UNREAD.all(self).values()}
 
-        packing = PackCompactor(self._postgres, self._packs, self._claim.check_ownership, unread, backup_days)
+        packing = PackCompactor(
+            self._postgres, self._packs, self._claim.check_ownership, unread, backup_days
+        )
         return packing.estimate(garbage) if dry_run else packing.run(garbage, should_continue)
 
     def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:

@@ -279,7 +279,9 @@ class ReserveFile:
     @property
     def missing(self) -> int:
         """Bytes that the reserve lacks."""
-        return max(0, DiskUsage.for_folder(self._folder).cap_for_small_disk(RESERVE_BYTES) - self.size)
+        return max(
+            0, DiskUsage.for_folder(self._folder).cap_for_small_disk(RESERVE_BYTES) - self.size
+        )
 
     def grow(self) -> None:
         """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""

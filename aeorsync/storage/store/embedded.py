@@ -96,7 +96,9 @@ class EmbeddedStore(EmbeddedRecords):
             undo.callback(self._database.close)
             self.disk_space.on_reserve_released = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
-            self.disk_space.on_reserve_exhausted = partial(truncate_uncommitted, self._packs, self._database.rows)
+            self.disk_space.on_reserve_exhausted = partial(
+                truncate_uncommitted, self._packs, self._database.rows
+            )
             self._head = self.disk_space.run_with_reserve(lambda: self._read_head(first_head))
             self.disk_space.run_with_reserve(self._reconcile_packs)
             self.disk_space.run_with_reserve(lambda: startup_checks.record_open(self, folder))
@@ -435,10 +437,10 @@ class EmbeddedStore(EmbeddedRecords):
             self._pending.drop(rows)
 
     def _check_disk(self) -> None:
-        """Refuse to write after a failed fsync, unless `UnindexedChunks.mend` succeeds now."""
+        """Refuse to write after a failed fsync, unless `UnindexedChunks.recover_from_failed_fsync` succeeds now."""
         if self._pending.is_rejecting_writes:
             with self._database.write_lock:
-                self._pending.mend()
+                self._pending.recover_from_failed_fsync()
 
     def _read_head(self, first_head: Head) -> Head:
         head = HEAD.read(self)

@@ -412,8 +412,9 @@ class UnindexedChunks:
 
     When Linux fails to write pages to disk, it reports the error once, drops the pages, and lets
     the next fsync succeed. A later fsync of the same file therefore proves nothing about chunks
-    appended before the failure. `mend` reads all pending chunks back, verifies them, appends them
-    to a new pack and syncs that pack. Until this succeeds, every write is rejected.
+    appended before the failure. `recover_from_failed_fsync` reads all pending chunks back,
+    verifies them, appends them to a new pack and syncs that pack. Until this succeeds, every write
+    is rejected.
 
     A chunk that cannot be read back is lost, although it may have been reported to a client as
     stored. All writes are then rejected until the node is restarted.
@@ -486,7 +487,7 @@ class UnindexedChunks:
 
     @property
     def is_rejecting_writes(self) -> bool:
-        """Whether an fsync failed and `mend` has not succeeded since."""
+        """Whether an fsync failed and `recover_from_failed_fsync` has not succeeded since."""
         return self._failure is not None
 
     def sync(self) -> dict[bytes, Location]:
@@ -502,14 +503,14 @@ class UnindexedChunks:
 
         Raises `UnavailableError` if the disk failed.
         """
-        self.mend()
+        self.recover_from_failed_fsync()
         try:
             self._packs.sync()
         except OSError as error:
             self._record_failure(error)
             raise disk_write_error(error) from error
 
-    def mend(self) -> None:
+    def recover_from_failed_fsync(self) -> None:
         """Recover from a failed fsync, if there was one. The caller holds the write lock.
 
         Raises `UnavailableError` if the retry delay has not elapsed, or if this attempt also

@@ -218,7 +218,9 @@ def test_history_is_newest_first_filtered_and_paginated(call: Browser) -> None:
     for number in range(9):
         at, peer = NOW + number, greatest if number % 2 else 2
         ids.append(ledger.begin_cycle(peer, "http://b:1", "push" if number > 5 else "pull", at))
-        ledger.end_cycle(ids[-1], now_ms=at, status="failed" if number == 4 else "success", files=number)
+        ledger.end_cycle(
+            ids[-1], now_ms=at, status="failed" if number == 4 else "success", files=number
+        )
     assert history(call) == (ids[::-1], False)
     assert history(call, f"?peer={greatest}") == (ids[1::2][::-1], False)
     assert history(call, "?peer=999") == ([], False)

@@ -94,7 +94,9 @@ def test_number_of_empty_files_and_folders_is_limited_too(
 ) -> None:
     url = share(INBOX, hand_in=True, space=space)["url"]
     links = call.here.node.accounts.public_links
-    links.commit_usage(links.find(url.rpartition("/")[2]), 99, LinkUsage(handed_in=most - 3)).result(30)
+    links.commit_usage(
+        links.find(url.rpartition("/")[2]), 99, LinkUsage(handed_in=most - 3)
+    ).result(30)
     assert hand_in(call, url, "a/b/c/d", b"").status_code == 413
     for name in ("a/1", "a/2"):
         assert hand_in(call, url, name, b"").status_code == 201

@@ -45,7 +45,10 @@ def test_records_survive_a_move_and_unencodable_text_is_rejected(
         move = StoreMove(source, target)
         move.copy("there")
         move.finish()
-        assert (target.list_records("links"), lost.hex() in LOST_CHUNKS.all(target)) == (notes, True)
+        assert (target.list_records("links"), lost.hex() in LOST_CHUNKS.all(target)) == (
+            notes,
+            True,
+        )
     with closing(open_repository(tmp_path, 9, WALL)) as node:
         assert files(node) == {"/Übung/Größe.txt": "naïve ☾".encode()}
 

@@ -78,7 +78,9 @@ def see(repository: Repository) -> Seen:
     with repository.view() as view:
         entries = {**dict(view.walk(system=True)), **dict(view.tombstones(system=True))}
     notes = {
-        (space, name): value for space in _NOTES for name, value in repository.list_records(space).items()
+        (space, name): value
+        for space in _NOTES
+        for name, value in repository.list_records(space).items()
     }
     dots = {version.dot for data in entries.values() for version in decode_entry(data).versions}
     return Seen(entries, notes, (repository.epoch, repository.head.seq), frozenset(dots))

@@ -486,7 +486,10 @@ class Placed(Small):
             ]
             wanted = {content for key, content in files if node.placement.is_placed_here(key)}
             for key, content in files:
-                share, holders = node.placement.group_of(key), node.placement.holders(from_key(key))
+                share, holders = (
+                    node.placement.group_of(key),
+                    node.placement.holders(from_key(key)),
+                )
                 copies = 1 if share is None else share.copies or 1
                 if content in wanted:
                     require(node.holds(content), f"node {node.id} lacks what is at {key!r}")
