@@ -48,7 +48,7 @@ class Index:
                     (ExtractionState.WAITING, ExtractionState.LIBRARY, kind),
                 )
 
-    def position(self) -> bytes | None:
+    def load_position(self) -> bytes | None:
         """Return the follower's stored position, or None for a new index."""
         row = self._db.execute("SELECT value FROM notes WHERE name = ?", (_POSITION,)).fetchone()
         return None if row is None else row[0]
