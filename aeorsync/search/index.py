@@ -86,7 +86,7 @@ class Index:
                 self._put(key, content)
             self._db.execute("REPLACE INTO notes VALUES (?, ?)", (_POSITION, position))
 
-    def wanted(self, now_ms: int, limit: int) -> list[PendingText]:
+    def due_texts(self, now_ms: int, limit: int) -> list[PendingText]:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (ExtractionState.WAITING, limit)).fetchall()
         rows = (

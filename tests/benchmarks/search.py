@@ -64,7 +64,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
             key = f"folder{number % 2000}\0{words.draw(3)} {number}.txt".encode()
             rows.append((key, b"" if number % every else content_hash(b"%d" % number)))
         index.put(rows, (), None, b"")
-    while wanted := index.wanted(1, GROUP):
+    while wanted := index.due_texts(1, GROUP):
         for one in wanted:
             index.take(0, words.draw(750).encode())
             index.read(one.text, "text")
