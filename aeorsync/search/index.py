@@ -98,7 +98,7 @@ class Index:
                 self._delete_if_unreferenced(text)
         return [PendingText(*row) for row in rows if row[1] is not None]
 
-    def take(self, at: int, piece: bytes) -> None:
+    def buffer_file_bytes(self, at: int, piece: bytes) -> None:
         """Buffer the bytes of a file at an offset, for `read`."""
         self._taken[at:] = piece
 

@@ -66,7 +66,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
         index.put(rows, (), None, b"")
     while wanted := index.due_texts(1, GROUP):
         for one in wanted:
-            index.take(0, words.draw(750).encode())
+            index.buffer_file_bytes(0, words.draw(750).encode())
             index.read(one.text, "text")
     held = index.counts().entries
     index.close()
