@@ -99,10 +99,10 @@ class Index:
         return [PendingText(*row) for row in rows if row[1] is not None]
 
     def buffer_file_bytes(self, at: int, piece: bytes) -> None:
-        """Buffer the bytes of a file at an offset, for `read`."""
+        """Buffer the bytes of a file at an offset, for `extract_text`."""
         self._taken[at:] = piece
 
-    def read(self, text: int, kind: ExtractorKind) -> None:
+    def extract_text(self, text: int, kind: ExtractorKind) -> None:
         """Extract and index the text of the buffered file, or record the failure."""
         data, self._taken = bytes(self._taken), bytearray()
         try:

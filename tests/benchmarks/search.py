@@ -67,7 +67,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
     while wanted := index.due_texts(1, GROUP):
         for one in wanted:
             index.buffer_file_bytes(0, words.draw(750).encode())
-            index.read(one.text, "text")
+            index.extract_text(one.text, "text")
     held = index.counts().entries
     index.close()
     if held != names:
