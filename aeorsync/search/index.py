@@ -108,10 +108,10 @@ class Index:
         try:
             found = read_text(kind, data)
         except MemoryError:
-            self.fail(text, "it takes too much memory to read")
+            self.record_failure(text, "it takes too much memory to read")
             return
         except Exception as error:  # noqa: BLE001  # each library raises its own types
-            self.fail(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
+            self.record_failure(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
             return
         rest = (
             self._compress(found[HEAD_CHARS:].encode("utf-8", "replace"))
@@ -134,7 +134,7 @@ class Index:
                     (text, separate_words(fold(found))),
                 )
 
-    def fail(self, text: int, reason: str, state: int = ExtractionState.FAILED) -> None:
+    def record_failure(self, text: int, reason: str, state: int = ExtractionState.FAILED) -> None:
         """Record that the text of a file cannot be extracted."""
         with self._transaction():
             self._db.execute(
