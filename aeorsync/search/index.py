@@ -20,7 +20,7 @@ from aeorsync.search.words import fold, name_tokens, separate_words
 HEAD_CHARS: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
 _CLEANUP_BATCH: Final = 200
-"""The number of texts examined in one call of `Index.tidy`."""
+"""The number of texts examined in one call of `Index.delete_unused_texts`."""
 _POSITION: Final = "position"
 _NEWEST: Final = """
 SELECT id, (SELECT key FROM entries WHERE text = texts.id), hash, due FROM texts
@@ -146,7 +146,7 @@ class Index:
         with self._transaction():
             self._db.execute("UPDATE texts SET due = ? WHERE id = ?", (due_ms, text))
 
-    def tidy(self) -> bool:
+    def delete_unused_texts(self) -> bool:
         """Delete a batch of unreferenced texts. Return whether more may remain."""
         rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_CLEANUP_BATCH,)).fetchall()
         with self._transaction():
