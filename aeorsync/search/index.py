@@ -39,7 +39,7 @@ class Index:
     def __init__(self, path: Path) -> None:
         """Open the index, or create a new one."""
         self._db = open_writer(path)
-        self._taken = bytearray()
+        self._file_bytes = bytearray()
         self._compress = zstandard.ZstdCompressor(3).compress
         with self._transaction():
             for kind in set(KINDS) - set(unavailable_extractors()):
@@ -100,11 +100,11 @@ class Index:
 
     def buffer_file_bytes(self, at: int, piece: bytes) -> None:
         """Buffer the bytes of a file at an offset, for `extract_text`."""
-        self._taken[at:] = piece
+        self._file_bytes[at:] = piece
 
     def extract_text(self, text: int, kind: ExtractorKind) -> None:
         """Extract and index the text of the buffered file, or record the failure."""
-        data, self._taken = bytes(self._taken), bytearray()
+        data, self._file_bytes = bytes(self._file_bytes), bytearray()
         try:
             found = read_text(kind, data)
         except MemoryError:
