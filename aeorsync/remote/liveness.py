@@ -68,7 +68,7 @@ class _ExchangeLiveness:
         self.line = line
         self.url = request.url
         self.has_body = has_body(request)
-        self.is_owed = line.is_used
+        self.expects_data = line.is_used
         self.limit_s: float | None = times.reused_s if line.is_used else times.first_s
         self.since = now
         # When data last moved. Beginning a request proves nothing about the network.
@@ -81,8 +81,8 @@ class _ExchangeLiveness:
         if self.line.last_received_at > self.since:
             self.since = self.moved_at = self.line.last_received_at
             heartbeat_s = _heartbeat_interval(self.line)
-            self.is_owed = heartbeat_s > 0
-            self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.is_owed else None
+            self.expects_data = heartbeat_s > 0
+            self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
         elif self.line.is_paused or (flow.is_sending and flow.acked_bytes != self.taken):
             self.since = self.moved_at = now
         self.taken = flow.acked_bytes
@@ -243,7 +243,7 @@ class LivenessCheck:
         return self._exchanges.get(exchange.line) is exchange and exchange.since <= began
 
     def _is_heartbeat_due(self, exchange: _ExchangeLiveness) -> bool:
-        return exchange.is_owed and (self.sends_continue or not exchange.has_body)
+        return exchange.expects_data and (self.sends_continue or not exchange.has_body)
 
 
 def _heartbeat_interval(line: Http1Connection) -> int:
