@@ -73,7 +73,7 @@ class _ExchangeLiveness:
         self.since = now
         # When data last moved. Beginning a request proves nothing about the network.
         self.moved_at = -inf
-        self.taken = sockets.delivery_status(line.wire).acked_bytes
+        self.acked_bytes = sockets.delivery_status(line.wire).acked_bytes
 
     def update(self, now: float) -> sockets.DeliveryStatus:
         """Record whether any data moved since the last check."""
@@ -83,9 +83,9 @@ class _ExchangeLiveness:
             heartbeat_s = _heartbeat_interval(self.line)
             self.expects_data = heartbeat_s > 0
             self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
-        elif self.line.is_paused or (flow.is_sending and flow.acked_bytes != self.taken):
+        elif self.line.is_paused or (flow.is_sending and flow.acked_bytes != self.acked_bytes):
             self.since = self.moved_at = now
-        self.taken = flow.acked_bytes
+        self.acked_bytes = flow.acked_bytes
         return flow
 
 
