@@ -65,7 +65,7 @@ class _ExchangeLiveness:
     def __init__(
         self, line: Http1Connection, request: httpx.Request, times: LivenessTimeouts, now: float
     ) -> None:
-        self.line = line
+        self.connection = line
         self.url = request.url
         self.has_body = has_body(request)
         self.expects_data = line.is_used
@@ -77,13 +77,13 @@ class _ExchangeLiveness:
 
     def update(self, now: float) -> sockets.DeliveryStatus:
         """Record whether any data moved since the last check."""
-        flow = sockets.delivery_status(self.line.wire)
-        if self.line.last_received_at > self.since:
-            self.since = self.moved_at = self.line.last_received_at
-            heartbeat_s = _heartbeat_interval(self.line)
+        flow = sockets.delivery_status(self.connection.wire)
+        if self.connection.last_received_at > self.since:
+            self.since = self.moved_at = self.connection.last_received_at
+            heartbeat_s = _heartbeat_interval(self.connection)
             self.expects_data = heartbeat_s > 0
             self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
-        elif self.line.is_paused or (flow.is_sending and flow.acked_bytes != self.acked_bytes):
+        elif self.connection.is_paused or (flow.is_sending and flow.acked_bytes != self.acked_bytes):
             self.since = self.moved_at = now
         self.acked_bytes = flow.acked_bytes
         return flow
@@ -186,7 +186,7 @@ class LivenessCheck:
         for exchange in list(self._exchanges.values()):
             flow = exchange.update(now)
             if flow.is_stalled and flow.silent_s >= self._times.lost_s:
-                exchange.line.fail(httpx.ReadError("the connection is lost"))
+                exchange.connection.fail(httpx.ReadError("the connection is lost"))
             elif exchange.limit_s is None:
                 continue
             elif now >= exchange.since + exchange.limit_s:
@@ -221,7 +221,7 @@ class LivenessCheck:
         for exchange in silent:
             exchange.limit_s = None
         for exchange in lost:
-            exchange.line.fail(error or httpx.ReadError("the connection is silent"))
+            exchange.connection.fail(error or httpx.ReadError("the connection is silent"))
 
     async def _try_probe(
         self, url: httpx.URL
@@ -240,7 +240,7 @@ class LivenessCheck:
         return any(exchange.moved_at > since for exchange in self._exchanges.values())
 
     def _is_silent(self, exchange: _ExchangeLiveness, began: float) -> bool:
-        return self._exchanges.get(exchange.line) is exchange and exchange.since <= began
+        return self._exchanges.get(exchange.connection) is exchange and exchange.since <= began
 
     def _is_heartbeat_due(self, exchange: _ExchangeLiveness) -> bool:
         return exchange.expects_data and (self.sends_continue or not exchange.has_body)
