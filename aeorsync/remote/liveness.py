@@ -82,8 +82,12 @@ class _ExchangeLiveness:
             self.since = self.moved_at = self.connection.last_received_at
             heartbeat_s = _heartbeat_interval(self.connection)
             self.expects_data = heartbeat_s > 0
-            self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
-        elif self.connection.is_paused or (flow.is_sending and flow.acked_bytes != self.acked_bytes):
+            self.limit_s = (
+                max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
+            )
+        elif self.connection.is_paused or (
+            flow.is_sending and flow.acked_bytes != self.acked_bytes
+        ):
             self.since = self.moved_at = now
         self.acked_bytes = flow.acked_bytes
         return flow

@@ -20,7 +20,7 @@ from aeorsync.search.words import fold, name_tokens, separate_words
 HEAD_CHARS: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
 _CLEANUP_BATCH: Final = 200
-"""The number of texts examined in one call of `Index.delete_unused_texts`."""
+"""The number of texts examined in one call of `SearchIndex.delete_unused_texts`."""
 _POSITION: Final = "position"
 _NEWEST: Final = """
 SELECT id, (SELECT key FROM entries WHERE text = texts.id), hash, due FROM texts
@@ -33,7 +33,7 @@ WHERE id = ? AND NOT EXISTS (SELECT 1 FROM entries WHERE text = texts.id)
 """
 
 
-class Index:
+class SearchIndex:
     """The index of one node."""
 
     def __init__(self, path: Path) -> None:
@@ -111,7 +111,9 @@ class Index:
             self.record_failure(text, "it takes too much memory to read")
             return
         except Exception as error:  # noqa: BLE001  # each library raises its own types
-            self.record_failure(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
+            self.record_failure(
+                text, f"it is damaged, encrypted or of another format: {error}".strip(": ")
+            )
             return
         rest = (
             self._compress(found[HEAD_CHARS:].encode("utf-8", "replace"))

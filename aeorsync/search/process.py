@@ -22,7 +22,7 @@ import msgspec
 
 from aeorsync.runtime.resources import lower_limit
 from aeorsync.search.database import needs_rebuild, remove
-from aeorsync.search.index import Index
+from aeorsync.search.index import SearchIndex
 from aeorsync.search.worker import LENGTH_PREFIX_SIZE, encode_frame
 from aeorsync.wire.limits import GIB
 
@@ -42,7 +42,7 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     try:
-        _serve(Index(path), sys.stdin.buffer, responses)
+        _serve(SearchIndex(path), sys.stdin.buffer, responses)
     except sqlite3.Error as error:
         if not needs_rebuild(error):
             raise
@@ -59,7 +59,7 @@ def _limit_resources() -> None:
         os.nice(NICE)
 
 
-def _serve(index: Index, calls: IO[bytes], responses: IO[bytes]) -> None:
+def _serve(index: SearchIndex, calls: IO[bytes], responses: IO[bytes]) -> None:
     while head := calls.read(LENGTH_PREFIX_SIZE):
         name, arguments, work_s = msgspec.msgpack.decode(calls.read(int.from_bytes(head)))
         signal.setitimer(signal.ITIMER_PROF, work_s)  # ends the process
@@ -68,7 +68,9 @@ def _serve(index: Index, calls: IO[bytes], responses: IO[bytes]) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
-def _handle_request(index: Index, name: str, arguments: list[Any]) -> tuple[object, str | None]:
+def _handle_request(
+    index: SearchIndex, name: str, arguments: list[Any]
+) -> tuple[object, str | None]:
     try:
         return getattr(index, name)(*arguments), None
     except sqlite3.Error as error:

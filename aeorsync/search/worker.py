@@ -57,7 +57,7 @@ class IndexerProcess:
         timeout_s: float = CALL_TIMEOUT_S,
         work_s: float = CPU_LIMIT_S,
     ) -> Any:  # noqa: ANN401
-        """Call a method of `service.index.Index`, with a timeout and a CPU time limit.
+        """Call a method of `service.index.SearchIndex`, with a timeout and a CPU time limit.
 
         Raises `IndexerExitedError` if the process crashed or timed out. Raises `UnavailableError`
         after a disk error, in which case nothing was changed.

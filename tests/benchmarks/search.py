@@ -18,7 +18,7 @@ from aeorsync.core.paths import from_key, parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
 from aeorsync.search.finder import Finder, FoundIn, SearchCursor, SearchFields, SearchQuery
-from aeorsync.search.index import Index
+from aeorsync.search.index import SearchIndex
 from aeorsync.search.words import parse_query
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.random_ids import first_head
@@ -57,7 +57,7 @@ class Words:
 
 def make_index(path: Path, names: int, texts: int) -> None:
     """Fill an index without a node."""
-    index, words, every = Index(path), Words(), names // texts
+    index, words, every = SearchIndex(path), Words(), names // texts
     for start in range(0, names, GROUP):
         rows = []
         for number in range(start, min(start + GROUP, names)):

@@ -18,7 +18,7 @@ from aeorsync.search.finder import (
     SearchMatch,
     SearchQuery,
 )
-from aeorsync.search.index import Index
+from aeorsync.search.index import SearchIndex
 from aeorsync.search.index_updater import IndexUpdater
 from aeorsync.search.words import parse_query
 from aeorsync.storage.repository import Repository
@@ -37,9 +37,9 @@ class OwnWorker:
         self._turn = threading.Lock()  # closing SQLite under another thread kills the interpreter
 
     @cached_property
-    def index(self) -> Index:
+    def index(self) -> SearchIndex:
         """The index, opened on first use just as the real worker starts on first use."""
-        return Index(self.path)
+        return SearchIndex(self.path)
 
     def call(self, name: str, *arguments: object, work_s: float = 0) -> object:
         del work_s
