@@ -39,7 +39,7 @@ def test_a_chunk_that_does_not_match_its_name_is_never_unpacked(
 
 @pytest.mark.parametrize(("size", "said"), [(200_000, 10), (MAX_CHUNK + 1, MAX_CHUNK + 1)])
 def test_decompression_bomb_is_rejected_whatever_size_it_declares(size: int, said: int) -> None:
-    with pytest.raises(CorruptError, match="states a wrong size"):
+    with pytest.raises(CorruptError, match="declares a wrong size"):
         unpack(StoredChunk(b"n" * 32, ZSTD, said, zstandard.compress(bytes(size))))
 
 
