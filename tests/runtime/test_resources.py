@@ -11,7 +11,7 @@ LOAD = """
 import re, sqlite3, sys, threading
 from aeorsync.runtime import resources
 if sys.argv[1] == "shared":
-    assert resources.share_arenas()
+    assert resources.limit_malloc_arenas()
 barrier = threading.Barrier(8)
 def work():
     db = sqlite3.connect(":memory:", check_same_thread=False)
@@ -41,7 +41,7 @@ BUFFERS = """
 import resource, sys
 from aeorsync.runtime import resources
 if sys.argv[1] == "spare":
-    assert resources.keep_spare()
+    assert resources.retain_freed_memory()
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
 for _ in range(25):
     held = [b"x" * (2 << 20) for _ in range(4)]
@@ -58,7 +58,8 @@ def test_freed_buffers_are_reused_without_page_faults() -> None:
 HELD = """
 import gc, sys, weakref
 from aeorsync.runtime import resources
-resources.share_arenas(), resources.keep_spare(), resources.reduce_gc_frequency()
+resources.limit_malloc_arenas(), resources.retain_freed_memory()
+resources.reduce_gc_frequency()
 class Cycle: pass
 one = Cycle(); one.self = one; seen = weakref.ref(one)
 held = [b"x" * 100_000 for _ in range(300)]

@@ -77,9 +77,9 @@ def test_calls_are_queued_or_rejected_when_no_thread_can_be_started(
 def test_a_process_ends_when_its_calls_are_done() -> None:
     code = (
         "import threading, time; from aeorsync.runtime.concurrency.threads import *\n"
-        "pool = Workers('x')\n"
+        "pool = ElasticThreadPool('x')\n"
         "def ask():\n"
-        "    with waiting(): threading.Event().wait(60)\n"
+        "    with waiting_for_remote(): threading.Event().wait(60)\n"
         "pool.submit(ask)\n"
         "pool.submit(lambda: (time.sleep(0.3), print('done', flush=True)))\n"
     )
