@@ -69,7 +69,7 @@ def test_too_little_memory_for_a_passphrase_is_explained():
     program = (
         "import resource; from aeorsync.core.private.slots import Kdf;"
         " resource.setrlimit(resource.RLIMIT_DATA, (200 << 20, 200 << 20));"
-        " Kdf(1, '', bytes(16)).stretch('sesame')"
+        " Kdf(1, '', bytes(16)).derive_keys('sesame')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
     assert b"AeorError: not enough memory: a passphrase needs 256 MiB" in done.stderr
