@@ -140,8 +140,8 @@ def test_a_root_key_that_could_not_be_saved_is_shown_when_the_start_is_repeated(
         words += request.getfixturevalue("site").flags()
     full_disk = (
         "from aeorsync.cli.output import banner\n"
-        "def write_once(*_): raise OSError(28, 'No space left on device')\n"
-        "banner.write_once = write_once\n"
+        "def write_atomically(*_): raise OSError(28, 'No space left on device')\n"
+        "banner.write_atomically = write_atomically\n"
         "from aeorsync.cli.entry import main\n"
         "raise SystemExit(main())"
     )
