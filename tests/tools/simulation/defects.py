@@ -134,7 +134,7 @@ DEFECTS: dict[str, Defect] = {
     "promotes a fork over what came since": _patched(forks, "_promote_one", lambda *_: False),
     "keeps what a failed operation did": _patched(Draft, "undo", Draft.keep_operation),
     "hides what a deletion met": _patched(
-        merge, "_began_after", lambda newer, older: older.deleted and not newer.deleted
+        merge, "_is_new_after_deletion", lambda newer, older: older.deleted and not newer.deleted
     ),
     "keeps nothing that is saved over": _patched(writer, "keep_replaced", lambda *_: None),
     "thins out all but the latest": _patched(
