@@ -39,7 +39,7 @@ OWN = {
     "cli.files.listing:parse_sort_field": "a command-line argument",
     "cli.admin.rules:_parse_raw_rule": "a command-line argument",
     "api.cluster.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",
-    "config.folders:_write": "a file that was just loaded, and what we made of it",
+    "config.folders:_write_table": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_shared_location": "a startup setting",
     "config.settings:parse_shared": "a startup setting",
     "storage.shared.opening:_read": "a file that the operator provides",
