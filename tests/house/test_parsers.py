@@ -56,7 +56,7 @@ OWN = {
     "api.request.positions:_decode": "what it opened was sealed by a node of the cluster",
     "api.request.positions:FeedPositions.open_sealed": "the same",
     "core.chunks.chunking:Chunker.feed": "bytes of a file, which nobody reads",
-    "core.kept_answers:ResponseKey.open": "what it opened was sealed by this node",
+    "core.stored_responses:ResponseKey.decrypt": "what it opened was sealed by this node",
     "api.web.steps:Steps._load_results": "the same",
     "core.versions:decode_entry": "what this node stored itself",
     "core.json_documents:_members": "part of `merge_patch`",
