@@ -59,7 +59,7 @@ OWN = {
     "core.stored_responses:ResponseKey.decrypt": "what it opened was sealed by this node",
     "api.web.steps:Steps._load_results": "the same",
     "core.versions:decode_entry": "what this node stored itself",
-    "core.json_documents:_members": "part of `merge_patch`",
+    "core.json_documents:_read_members": "part of `merge_patch`",
     "core.json_documents:_get_child": "part of `resolve_pointer`",
     "folder.disk.identity:RootId.parse": "a record in our own ledger",
     "folder.ledger.lock:FolderLock._other_holder": "data from the kernel",
