@@ -67,7 +67,7 @@ OWN = {
     "storage.store.compression:unpack": "hands zstd to `expand`, and compares the hash",
     "storage.store.compression:unpack_unverified": "hands zstd to `decompress`",
     "search.words:_expand_letter_pairs": "replaces letters, and parses nothing",
-    "runtime.sockets:flow": "what the system says of a socket",
+    "runtime.sockets:delivery_status": "what the system says of a socket",
     "wire.compression:Compressor.feed": "makes, reads nothing",
 }
 # Folders and modules that read only what this node or this machine wrote.
