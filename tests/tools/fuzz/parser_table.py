@@ -735,7 +735,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "parts of a chunk",
         recipes.parse_parts,
         [HASH + signature.chunk_signature(SECRET * 99)],
-        ("wire.deltas:parse_parts", "core.chunks.signature:check_parts"),
+        ("wire.deltas:parse_parts", "core.chunks.signature:check_signature"),
         b"".join,
         is_canonical=True,
     ),
