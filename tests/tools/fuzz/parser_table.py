@@ -764,7 +764,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "page",
         page,
         [STREAM, HEADER + END],
-        ("remote.peer:read_page", "cluster.pull.plan:_parse_items"),
+        ("remote.peer:read_diff_page", "cluster.pull.plan:_parse_items"),
     ),
     Parser(
         "page that says little",
