@@ -770,7 +770,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "page that says little",
         lambda data: read_unchanged_reply([framing.Frame(framing.Kind.END, data)]),
         [PACK(brief.UnchangedReply(7, 1, same=True))],
-        ("remote.peer:read_same", "remote.framed:read_chunk"),
+        ("remote.peer:read_unchanged_reply", "remote.framed:read_chunk"),
         PACK,
     ),
     Parser("nodes answer", node_answer, [NODES], ("remote.peer:read_nodes",)),
