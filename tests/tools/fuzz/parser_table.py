@@ -773,7 +773,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         ("remote.peer:read_unchanged_reply", "remote.framed:read_chunk"),
         PACK,
     ),
-    Parser("nodes answer", node_answer, [NODES], ("remote.peer:read_nodes",)),
+    Parser("nodes answer", node_answer, [NODES], ("remote.peer:read_tree_nodes",)),
     Parser(
         "offer header",
         lambda data: push.parse_header([framing.Frame(framing.Kind.HEADER, data)]),
