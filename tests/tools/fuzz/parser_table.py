@@ -821,7 +821,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         (
             "remote.peer:PeerClient._parse",
             "remote.framed:error_from_frame",
-            "remote.messages:_read_body",
+            "remote.messages:_read_error_body",
         ),
     ),
     Parser(
