@@ -908,7 +908,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "peer's tree node",
         check_node,
         [LEAF, INNER],
-        ("core.tree.diff:check_node", "core.tree.diff:Descent.check"),
+        ("core.tree.diff:check_node", "core.tree.diff:RemoteTreeWalk.check_needed_node"),
         nodes.encode_node,
         is_canonical=True,
     ),
