@@ -1021,7 +1021,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "token",
         lambda data: tokens.verify(KEY, text(data), 100),
         [token(), token(scope="sync", key_id=str(NAME)), token(exp="x")],
-        ("core.auth.tokens:verify", "core.auth.tokens:SigningKey.open"),
+        ("core.auth.tokens:verify", "core.auth.tokens:SigningKey.verify_signature"),
     ),
     Parser(
         "claims",
