@@ -1053,7 +1053,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "short code",
         spelled(codes.InvitationCode.parse),
         lines("7-river-lamp", " 12 Zoo able"),
-        ("core.auth.codes:Code.parse",),
+        ("core.auth.codes:InvitationCode.parse",),
         lambda code: raw(str(code)),
     ),
     Parser(
