@@ -1423,7 +1423,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "numbers of the failure detector",
         given(values.parse_detector_settings),
         lines("phi_threshold=12,suspicion_s=8", "samples = 20"),
-        ("config.values:parse_detector",),
+        ("config.values:parse_detector_settings",),
     ),
     Parser(
         "level",
