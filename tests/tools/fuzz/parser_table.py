@@ -1644,7 +1644,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "text of a web page",
         decoding.html_text,
         [b"<meta charset=koi8-r><p>a<b>b</b><script>c</script>&amp;"],
-        ("search.decoding:page_text",),
+        ("search.decoding:html_text",),
     ),
     Parser(
         "text of an RTF file",
