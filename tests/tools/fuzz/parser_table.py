@@ -1650,7 +1650,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "text of an RTF file",
         lambda data: "".join(office.rtf_text(data)),
         [rb"{\rtf1{\fonttbl{\f1\fcharset204 A;}}\f1\'cf\u233?\bin1 x\par{\*\a b}}"],
-        ("search.office:_RtfReader.take", "search.office:_RtfReader._emit"),
+        ("search.office:_RtfReader.handle_token", "search.office:_RtfReader._emit"),
         errors=(ValueError,),
     ),
     Parser(
