@@ -1659,7 +1659,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [saved("report.doc")],
         tuple(
             f"search.office:{name}"
-            for name in ("_CompoundFile.__init__", "_numbers", "_pieces", "_slides")
+            for name in (
+                "_CompoundFile.__init__",
+                "_unpack_uint32s",
+                "_word_document_text",
+                "_powerpoint_text",
+            )
         ),
         errors=(ValueError, IndexError, StructError),
     ),
